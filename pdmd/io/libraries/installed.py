@@ -80,7 +80,7 @@ def package_of(module: str) -> str:
 def install_command(floors: Mapping[str, str | None]) -> str:
     """Return the shell command that installs some packages. `floors` has the lowest version of each, or None for any.
 
-    The command keeps the user's torch, numpy 1 and kind of OpenCV, because other packages may have been compiled for
+    The command keeps the user's torch and kind of OpenCV, because other packages may have been compiled for
     them. With torch 2.10.0, {"timm": "1.0.25"} gives `pip install 'timm>=1.0.25' torch==2.10.0`.
     """
     requirements = {}
