@@ -16,14 +16,26 @@ import traceback
 import weakref
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, chdir, contextmanager, nullcontext
+from functools import cache
 from itertools import islice
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from types import ModuleType
 from typing import Any
 
 from pdmd.errors import UserError, explained, suggest
+from pdmd.io.files import write_text
 from pdmd.io.user_code.module_clash import UserFile, check_no_clash, user_file
 from pdmd.io.user_code.python_imports import imports_of, package_root
+
+#: A worker process, as of a DataLoader or a Pool, imports a function's module by its name. A file with this text has
+#: that name, and runs the user's file in its place.
+LOADER = """\
+from pathlib import Path as _Path
+
+__file__, __package__ = {file!a}, {package!a}
+exec(compile(_Path(__file__).read_bytes(), __file__, "exec"))
+"""
 
 
 class _WeakModule(ModuleType):
@@ -50,7 +62,7 @@ class _WeakModule(ModuleType):
 
     def __getattr__(self, name: str) -> Any:
         # cloudpickle sends functions to worker processes. If it can find a function in its module, it sends only the
-        # name, but a worker cannot import this module. So the functions are hidden from it, and it sends their code.
+        # name, which a worker on another machine cannot import. So the functions are hidden, and it sends their code.
         if _is_called_by_cloudpickle():
             raise AttributeError(name)
         return getattr(self._pdmd_module(), name)
@@ -81,6 +93,12 @@ def _module_name(file: Path) -> str:
     return name
 
 
+@cache
+def _folder_of_loaders() -> TemporaryDirectory[str]:
+    """Return the folder for the LOADER files, which lasts as long as this process. Workers inherit it with sys.path."""
+    return TemporaryDirectory(prefix="pdmd-modules-")
+
+
 def run_file(file: Path, called: Sequence[str] = ()) -> ModuleType:
     """Run a Python file, and return its module. `called` names the functions that pdmd will take from it, if known.
 
@@ -90,15 +108,20 @@ def run_file(file: Path, called: Sequence[str] = ()) -> ModuleType:
         raise UserError(f"there is no file {file}")
     path, earlier = file.resolve(), _earlier_files()
 
-    # 1. Make an empty module, and put the file's folders on sys.path.
+    # 1. Make an empty module, and put the file's folders on sys.path. Let worker processes import the module too.
     module = ModuleType(_module_name(file))
     module.__file__ = str(path)
+    loaders = _folder_of_loaders().name
+    if loaders not in sys.path:
+        sys.path.append(loaders)
     sys_path_before, own_folders = list(sys.path), [path.parent]
     if str(path.parent) not in sys.path:  # as for a script, so that it can import its neighbours
         sys.path.insert(0, str(path.parent))
     # A file with relative imports (whose level is above 0) becomes a part of the package around it, if there is one.
     if any(level for _, level in imports_of(path)) and package_root(path) != path.parent:
         own_folders.append(_join_package(module, path))
+    loader = LOADER.format(file=str(path), package=module.__package__)
+    write_text(Path(loaders, f"{module.__name__}.py"), loader)
 
     # 2. Run the file.
     sys.modules[module.__name__] = module  # dataclasses look for it there
@@ -174,7 +197,7 @@ def _execute(file: Path, module: ModuleType) -> None:
     has_relative_imports = any(level for _, level in imports_of(file.resolve()))
     try:
         with explained(f"cannot run {file}"):
-            exec(compile(file.read_bytes(), str(file), "exec"), vars(module))
+            exec(compile(file.read_bytes(), str(file), "exec", dont_inherit=True), vars(module))
     except SystemExit as stop:
         raise UserError(f"{file} exits when it is run; put its main program under if __name__ == '__main__'") from stop
     except UserError as error:
