@@ -133,8 +133,7 @@ def code_in_memory(formula: Callable[..., Any], version: str) -> MetricCode:
             # the global variables that it names then count as bound values.
             code = MetricCode(version, _checksum(_statements(ast.parse(textwrap.dedent(source)))))
             if inspect.isfunction(definition):
-                variables = inspect.getclosurevars(definition).globals
-                bound += [*enumerate(definition.__defaults__ or ()), *variables.items()]
+                bound += [*enumerate(definition.__defaults__ or ()), *_global_variables(definition)]
     except OSError, TypeError, SyntaxError:  # there is no source, as for a function typed at Python's prompt
         code = MetricCode(version, version)
 
@@ -166,6 +165,13 @@ def _bound_values(formula: Any) -> list[tuple[int | str, object]]:
         return [*inspect.getclosurevars(formula).nonlocals.items()]
     attributes = {} if hasattr(formula, "__name__") else getattr(formula, "__dict__", {})
     return [(name, value) for name, value in attributes.items() if not name.startswith("_")]
+
+
+def _global_variables(function: Callable[..., Any]) -> list[tuple[str, object]]:
+    """Return the name and value of each global variable that a function reads, in the order in which it first names
+    them. `inspect` alone would give them in an order that differs between processes."""
+    variables = inspect.getclosurevars(function).globals
+    return [(name, variables[name]) for name in function.__code__.co_names if name in variables]
 
 
 def plain_values(values: Iterable[object]) -> list[str]:
