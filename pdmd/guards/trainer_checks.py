@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import inspect
 import math
+from annotationlib import Format
 from collections.abc import Callable, Mapping, Sequence
 from itertools import pairwise
 from numbers import Integral, Real
@@ -176,15 +177,21 @@ def _check_positive(name: str, number: Any) -> None:
     require(isinstance(number, Real) and float(number) > 0, f"{name} is {number!r}; give a number above 0")
 
 
+def signature_of(function: Callable[..., object], follow_wrapped: bool = True) -> inspect.Signature:
+    """Return the signature of a user's function or class. Its type hints are not evaluated, because they may name
+    classes that only a type checker imports."""
+    return inspect.signature(function, follow_wrapped=follow_wrapped, annotation_format=Format.STRING)
+
+
 def arguments_of(method: Callable[..., object]) -> list[str]:
     """Return the names of a method's arguments, without self."""
-    return [name for name in inspect.signature(method).parameters if name != "self"]
+    return [name for name in signature_of(method).parameters if name != "self"]
 
 
 def takes(function: Any, arguments: Sequence[str], follow_wrapped: bool = True) -> bool:
     """Return whether a function can be called with this many positional arguments."""
     try:
-        inspect.signature(function, follow_wrapped=follow_wrapped).bind(*arguments)
+        signature_of(function, follow_wrapped).bind(*arguments)
     except TypeError:
         return False
     except ValueError:  # a function written in C may have no signature

@@ -8,7 +8,6 @@ Both return a `FunctionModel`, whose `generate` returns pixels as any other mode
 from __future__ import annotations
 
 import hashlib
-import inspect
 from collections.abc import Callable, Sequence
 from contextlib import chdir, nullcontext
 from pathlib import Path
@@ -18,6 +17,7 @@ import numpy as np
 import torch
 
 from pdmd.errors import UserError, explained
+from pdmd.guards.trainer_checks import signature_of
 from pdmd.io.arguments import as_request
 from pdmd.io.checksums import sha256
 from pdmd.io.console.once import log_once_per_command
@@ -181,7 +181,7 @@ def _settings_of(make: Callable[..., Any], requested: RequestedSettings) -> Samp
 
 def _parameter_names(make: Callable[..., Any], name: str) -> set[str]:
     """Return the names of the function's parameters. Raises UserError if pdmd could not call the function."""
-    signature = inspect.signature(make)
+    signature = signature_of(make)
     optional = {key: None for key in ("frames", "image") if key in signature.parameters}
     try:
         signature.bind("a prompt", 0, **optional)  # calls nothing, but raises TypeError if such a call would not fit

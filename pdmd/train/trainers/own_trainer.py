@@ -144,7 +144,7 @@ def code_sha256(subclass: type[Trainer]) -> str:
             continue
         for name, value in vars(cls).items():
             function = inspect.unwrap(value)
-            if inspect.isfunction(function):
+            if inspect.isfunction(function) and name != "__annotate_func__":  # Python keeps a class's type hints there
                 file = Path(function.__code__.co_filename)
                 code_identity = sha256(file) if file.is_file() else _without_location(function.__code__)
                 parts.append([name, code_identity])

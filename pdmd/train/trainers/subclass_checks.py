@@ -7,13 +7,13 @@ may not work in a run. Each check raises UserError with advice.
 
 from __future__ import annotations
 
-import inspect
 from collections.abc import Mapping, Sequence
 from dataclasses import fields
 from numbers import Real
 from typing import Any
 
 from pdmd.errors import UserError
+from pdmd.guards.trainer_checks import signature_of
 from pdmd.trainer import Trainer
 
 #: The public methods that a run never calls, with advice for a subclass that overrides them.
@@ -66,7 +66,7 @@ def _check_constructor(subclass: type[Trainer], trainer_arguments: Sequence[str]
     keywords = [name for name in trainer_arguments if name not in ("teacher", "plan", "cond")]
     try:
         # Only the signature is tried, so the values are placeholders.
-        inspect.signature(subclass).bind("teacher", "plan", **dict.fromkeys(keywords))
+        signature_of(subclass).bind("teacher", "plan", **dict.fromkeys(keywords))
     except TypeError as error:
         raise UserError(
             f"a run cannot construct {subclass.__name__}: {error}; take Trainer's arguments, and give yours defaults"
