@@ -43,10 +43,10 @@ from .judging.votes import Ballots, count_votes
 from .results.judging import recorded_gates
 from .results.saved import SavedResult
 from .results.stored_user_metrics import code_in
-from .samples.rounds import MIN_PROMPTS_TO_PASS, Round
+from .samples.rounds import Round
 from .samples.speed import speedup
 
-TOO_EARLY = Check("prompts", UNDECIDED, f"no model passes before {MIN_PROMPTS_TO_PASS} prompts", evidence=TooEarly())
+TOO_EARLY = Check("prompts", UNDECIDED, "no model passes before every prompt has a sample", evidence=TooEarly())
 NO_GATES = Gates("none", ())
 
 
@@ -157,7 +157,7 @@ def _judge_by(aligned: Aligned, gates: Gates) -> Comparison:
     gaps += [check for check in comparison.not_judged if not check.since_first]
     judged = tuple(check for check in comparison.checks if not isinstance(check.evidence, NotJudged))
     comparison = replace(comparison, checks=judged)
-    if round and comparison.passed and not round.may_pass:  # too few prompts so far, so the pass becomes undecided
+    if round and round.is_early and comparison.passed:  # the other prompts may still show a fault
         comparison = replace(comparison, checks=(*comparison.checks, TOO_EARLY))
     return replace(comparison, checks=(*comparison.checks, *gaps))
 

@@ -131,14 +131,14 @@ class Comparison(CheckedResult[Check]):
     def is_unfinished(self) -> bool:
         """Whether an undecided student needs another round of --until-decided.
 
-        An early round is followed by more prompts, if these could decide any open check. Once all prompts are there,
-        a round adds seeds, but only if these could decide every open check.
+        An early round is always followed by more prompts, which may fail the student. Once all prompts are there, a
+        round adds seeds, but only if these could decide every open check.
         """
         if self.round is None or self.round.is_last or self.verdict != UNDECIDED:
             return False
-        doubts = [check for check in self.checks if check.blocks_pass]
         if self.round.is_early:
-            return any(check.gains_from_more_prompts for check in doubts)
+            return True
+        doubts = [check for check in self.checks if check.blocks_pass]
         return all(isinstance(check.evidence, MeasuredGate | ArtefactCount) for check in doubts)
 
     @property

@@ -48,11 +48,6 @@ class Check(Statement):
         return self.evidence if isinstance(self.evidence, Count) else None
 
     @property
-    def gains_from_more_prompts(self) -> bool:
-        """Whether more prompts could decide this check if it is undecided."""
-        return not isinstance(self.evidence, MissingSamples | NotJudged)
-
-    @property
     def title(self) -> str:
         return self.count.title if self.count else super().title
 
@@ -241,7 +236,7 @@ def count_check(count: ArtefactCount | MissingSamples | InflatedValues) -> Check
 
 @dataclass(frozen=True)
 class TooEarly:
-    """The student would pass, but a round of --until-decided has too few prompts for that."""
+    """The student would pass, but --until-decided has not sampled all prompts yet."""
 
 
 @dataclass(frozen=True)

@@ -8,7 +8,7 @@
 The values of single samples are in CSV files beside it (saved.py). The samples come from a model that pdmd ran, or from
 a folder of another tool's files, whose "model" has the kind "media".
 
-A few fields concern --until-decided. That option samples the prompts in rounds, and stops once the verdict is clear.
+A few fields concern --until-decided. That option samples the prompts in rounds, and stops once a model has failed.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ NOT_AVERAGED = "not averaged"
 LEFT_OUT = "left out"
 STALE = "stale.txt"  # the file beside a result that a later benchmark failed to replace (stale.py)
 STOPPED = "stopped"  # the key in the provenance that says why --until-decided has stopped the model
-HOW_TO_COMPLETE = "repeat its benchmark without --until-decided, which reuses the samples"
+HOW_TO_COMPLETE = "repeat its benchmark without --until-decided"
 #: A missing metric normally comes with the command that would measure it. These texts stand there if no command would
 #: help: the first if the samples' files are unusable, and the second if an optional network has failed.
 CORRECT_FILES = "none: correct the files that Problems lists"

@@ -5,7 +5,9 @@ round, so any later comparison applies that round's rule, and gives the same ver
 
 By default, all models get more seeds together as long as any student is undecided, so that their figures stay
 comparable. With --until-decided, each student stops by itself. For example, a student that has clearly lost its motion
-fails after the first round of 16 prompts. Here a "student" is any model but the base, against which all are judged.
+fails after the first round of 16 prompts, but none passes before it has all prompts. Here a "student" is any model but
+the base, against which all are judged.
+
 run.py loops over `rounds_until_decided`, and does the sampling and scoring that each round asks for.
 """
 
@@ -29,7 +31,7 @@ from ..render.wording.headline import headline_of
 from ..render.wording.numbers import with_and
 from ..report import write_report
 from ..results.schema import STOPPED, Result, is_undistilled, save
-from ..samples.rounds import MIN_PROMPTS_TO_PASS, SEED_ROUNDS, Round, is_large_motion_suite, rounds_of
+from ..samples.rounds import SEED_ROUNDS, Round, is_large_motion_suite, rounds_of
 from ..suites import Suite, load_prompts
 from .request import Request
 from .session import Session, Work
@@ -200,9 +202,7 @@ def _plan(rounds: Sequence[Round], base: str) -> str:
         return f"{plan} with {seeds} seeds: {first.prompts} to {last.prompts * last.seeds:,} clips a model"
     if len(rounds) == 1:
         return f"{plan}, which are too few to stop early"
-    if last.prompts <= MIN_PROMPTS_TO_PASS:
-        return f"{plan}; a model can only pass in the last round"
-    return plan
+    return f"{plan}; a model can only pass in the last round"
 
 
 def _log_undecided(request: Request, name: str, comparison: Comparison) -> None:

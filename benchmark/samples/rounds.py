@@ -1,9 +1,11 @@
 """Plans the rounds of `pdmd bench`: their prompts, their seeds, and their shares of the error rates.
 
 After each round, the benchmark judges the student against its base, and goes on only if the verdict is still open. A
-large suite of motion has rounds of 1, 2 and 4 seeds. --until-decided adds rounds before these, which end after 16, 32,
-64 and 128 prompts. Each round's verdict is another chance to fail a good model or to pass a bad one. So the rounds
-split the error rates that a single verdict would have.
+large suite of motion has rounds of 1, 2 and 4 seeds. Each of their verdicts is another chance to fail a good model or
+to pass a bad one, so they split the error rates that a single verdict would have.
+
+--until-decided adds early rounds before these, which end after 16, 32, 64 and 128 prompts. An early round can only fail
+a model. It leaves the later rounds as they are, so whatever passes with the option also passes without it.
 """
 
 from __future__ import annotations
@@ -22,10 +24,10 @@ from ..suites import FIRST_FRAMES, MOTION, Suite
 EARLY_ROUNDS = 16, 32, 64, 128
 #: The numbers of seeds after which a model is judged. Against a stored base, the last round has the base's number.
 SEED_ROUNDS = 1, 2, 4
-#: Each round but the last gets this share of the error rates, and the last round gets the rest (Bonferroni).
-EARLY_SHARE = 0.1
-#: An early round needs this many prompts to pass. Fewer prompts too often miss a fault that only some prompts show.
-MIN_PROMPTS_TO_PASS = 32
+#: Each round of seeds but the last gets this share of the error rates, and the last round gets the rest (Bonferroni).
+SEED_ROUND_SHARE = 0.1
+#: Each early round may add this share to the rate of false alarms.
+EARLY_SHARE = 0.05
 #: The loss on fewer prompts says little about a model, so their interval stays over prompts.
 MIN_PROMPTS_OVER_SEEDS = 100
 #: A key in the record of a result's prompts. It says how many prompts the last round would have. Results that were
@@ -71,15 +73,13 @@ class Round:
 
     @property
     def error_share(self) -> float:
-        """Return the share of the error rates that this round's verdict may use. All rounds' shares add up to 1."""
-        if not self.is_last:
+        """Return the share of the error rates that this round's verdict may use. The shares of the rounds with all
+        prompts add up to 1."""
+        if self.is_early:
             return EARLY_SHARE
-        earlier_rounds = len(rounds_of(self.planned, self.planned_seeds, self.until_decided)) - 1
-        return 1 - EARLY_SHARE * earlier_rounds
-
-    @property
-    def may_pass(self) -> bool:
-        return self.prompts >= MIN_PROMPTS_TO_PASS or not self.is_early
+        if self.lacks_seeds:
+            return SEED_ROUND_SHARE
+        return 1 - SEED_ROUND_SHARE * sum(count < self.planned_seeds for count in SEED_ROUNDS)
 
 
 def rounds_of(planned: int, planned_seeds: int = 0, until_decided: bool = True) -> list[Round]:

@@ -127,7 +127,7 @@ def simulated_verdict(
             counts[name] = PairedCounts(base[:n], student[:n], np.arange(n), np.arange(n), detectors()[name].in_twos)
     statuses = [outcome.status for outcome in decide(gates, first_values, {}) if outcome.counts]
     verdict = worst([*statuses, *decide_artefacts(gates, counts).values()])
-    return UNDECIDED if verdict == PASSED and round and not round.may_pass else verdict
+    return UNDECIDED if verdict == PASSED and round and round.is_early else verdict
 
 
 def simulated_row(case: Case, gates: Gates) -> list[object]:

@@ -265,7 +265,7 @@ def run(
     """Return the verdict on the rounds' `flows` (prompts, seeds, 2), and how many clips each model has made for it."""
     for round, clips in flows.items():
         verdict = worst([status_of_gates(for_round(gates, round), [paired(FLOW, clips)], rows), status_of_rest(round)])
-        if verdict == FAILED or (verdict == PASSED and round.may_pass):
+        if verdict == FAILED or (verdict == PASSED and not round.is_early):
             break
     return verdict, clips[..., 0].size
 

@@ -79,8 +79,8 @@ class Options:
         bool,
         typer.Option(
             "--until-decided",
-            help="Judge in rounds, and stop sampling a model as soon as it has passed or failed. An early stop tends "
-            "to overstate a loss.",
+            help="Judge in rounds, and stop sampling a model as soon as it has failed. A pass needs all prompts. An "
+            "early stop tends to overstate a loss.",
         ),
     ] = False
     gates: shared.Gates = None
