@@ -17,7 +17,7 @@ from pdmd.errors import listed
 
 from ..artefacts.faults import FAULTS, TITLES, Fault
 from ..metrics.table import parse_name
-from ..stats import Interval
+from ..stats import ROUNDING, Interval
 from .checks import FAILED, PASSED, Statement
 
 POWER = 0.8  # the probability of detection at which a loss counts as detectable
@@ -124,6 +124,11 @@ class Outcome:
     @property
     def quantity(self) -> str:
         return parse_name(self.metric).quantity
+
+    @property
+    def is_beyond_margin(self) -> bool:
+        """Whether the estimate itself exceeds the margin on any basis, whatever its interval."""
+        return any(loss.loss > self.margin + ROUNDING for loss in self.losses)
 
 
 class MeasuredGate(Outcome):

@@ -57,11 +57,13 @@ def gates_for_first_baseline(gates: Gates, results: AlignedResults) -> Gates:
 
 def _decides(check: Check, against_first: Comparison, awaits_more_prompts: bool) -> bool:
     """Return whether a check against the first baseline counts for the verdict. A failure always does, and a pass never
-    does. An undecided check counts if its loss is significant, or if it may fail in a later round."""
+    does. An undecided gate counts if its loss is significant or beyond the margin, or if it may fail in a later
+    round."""
     if check.status != UNDECIDED:
         return check.status == FAILED
     if check.outcome:  # a gate; `lost` names the metrics with a significant loss
-        return check.name in against_first.lost or (awaits_more_prompts and may_fail_later(check.outcome))
+        shows_loss = check.name in against_first.lost or check.outcome.is_beyond_margin
+        return shows_loss or (awaits_more_prompts and may_fail_later(check.outcome))
     return check.count is not None and awaits_more_prompts  # a count of faults
 
 

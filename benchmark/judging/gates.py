@@ -5,7 +5,8 @@ passes. With 25 to 40 % it fails, and with 10 to 30 % it is undecided. There are
 
 - Optical flow and sharpness have a loss on two bases, and the worse one decides.
 - An ordinary gate is "not-worse". A "non-inferior" gate is stricter: it fails where the ordinary gate is undecided.
-- A secondary metric only backs up the main ones. Its undecided gate is ignored if it shows no loss.
+- A secondary metric only backs up the main ones. Its undecided gate is ignored if it shows no loss, and if its
+  estimate lies within the margin.
 
 A pass or a failure in any round ends the benchmark. So all rounds but the last apply the last two refinements with more
 caution, and leave more gates undecided.
@@ -159,12 +160,13 @@ def may_fail_later(outcome: Outcome) -> bool:
 
 
 def is_secondary_without_loss(outcome: Outcome, paired: PairedValues) -> bool:
-    """Return whether a gate is undecided, is secondary, and has an interval that does not even show a loss.
+    """Return whether a gate is undecided, is secondary, estimates a loss within its margin, and has an interval that
+    does not even show a loss.
 
     Some metrics compare the student's samples with the base's. The base's own values then come from comparing each of
-    its samples with itself, and are perfect. Any other model loses against them, so that loss is disregarded.
+    its samples with itself, and are perfect. Any other model loses against them, so only the estimate counts.
     """
-    if outcome.status != UNDECIDED or not paired.is_secondary:
+    if outcome.status != UNDECIDED or not paired.is_secondary or outcome.is_beyond_margin:
         return False
     return outcome.bound is None or outcome.bound <= 0 or paired.base_against_itself
 

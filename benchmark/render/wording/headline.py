@@ -227,6 +227,7 @@ def _suite_answer(comparison: Comparison, cause: Check) -> tuple[str, _News]:
     """Return a clause on how much motion or diversity the student keeps, and whether that is good or bad news.
 
     The clause is "" if the `cause` is about the same metric, or if the samples are blank or are the base's own files.
+    If the subjects have lost too much motion, that is the answer, since a moving camera may make up the flow.
     """
     change = main_change(comparison)
     if change is None or comparison.same_files or cause.name in (change.metric, BLANK):
@@ -235,6 +236,8 @@ def _suite_answer(comparison: Comparison, cause: Check) -> tuple[str, _News]:
         estimate = estimate_of(check, comparison) if check.name == change.metric else None
         if estimate and estimate.is_beyond_margin:
             return (loss_words(change) if change.judged.status == FAILED else str(estimate)), _News.BAD
+    if change.quantity == FLOW and (subjects := _slow_subjects(comparison)):
+        return ("", _News.NEUTRAL) if subjects.name == cause.name else (_describe(subjects, comparison), _News.BAD)
     if may_be_inflated(change, comparison):
         topic = noun_of(change.on_basis(Basis.MEAN)) or "diversity"
         return f"its {topic} cannot be judged, as artefacts may inflate the metric", _News.NEUTRAL
@@ -244,6 +247,14 @@ def _suite_answer(comparison: Comparison, cause: Check) -> tuple[str, _News]:
         return "", _News.NEUTRAL
     area = "over the whole frame " if parse_name(cause.name).quantity == SUBJECT_MOTION else ""
     return area + kept_words(change), (_News.GOOD if change.judged.status else _News.NEUTRAL)
+
+
+def _slow_subjects(comparison: Comparison) -> Check | None:
+    """Return the gate on the subjects' motion if its estimate lies beyond the margin."""
+    for check in comparison.current_checks:
+        if check.outcome and check.outcome.quantity == SUBJECT_MOTION and check.outcome.is_beyond_margin:
+            return check
+    return None
 
 
 def allowed_failures(comparison: Comparison) -> list[str]:
