@@ -115,7 +115,7 @@ class Gate:
     require              NOT_WORSE fails only if the loss is shown to exceed the margin; NON_INFERIOR fails unless the
                          loss is shown to stay within the margin
     optional             whether the gate is left out if the base lacks the metric
-    small_frames_margin  if given, the margin for frames whose short side has fewer than SMALL_FRAMES pixels
+    small_frames_margin  if given, limits the margin for frames whose short side has fewer than SMALL_FRAMES pixels
     relative_margin      if given, limits the margin to this share of the base's mean
     """
 
@@ -322,8 +322,11 @@ def _no_stricter(secondary: Gate, main: Gate) -> Gate:
 
 
 def for_small_frames(gates: Gates) -> Gates:
-    """Return the gates with each `small_frames_margin` in place of the usual margin."""
-    adapted = [replace(gate, margin=gate.small_frames_margin or gate.margin) for gate in gates.gates]
+    """Return the gates with each margin narrowed to its `small_frames_margin`. That key never widens a margin, since
+    it may be left over in a copy of a default file whose `margin` the user has narrowed."""
+    adapted = []
+    for gate in gates.gates:
+        adapted.append(replace(gate, margin=min(gate.margin, gate.small_frames_margin or gate.margin)))
     return replace(gates, gates=tuple(adapted))
 
 
