@@ -24,7 +24,7 @@ from .judging.counts.artefact_counts import check_artefacts
 from .judging.counts.damaged_pairs import check_damage, with_repeats_marked
 from .judging.counts.missing_samples import check_missing
 from .judging.distributions import coverage_of, distance_to_base
-from .judging.evidence import Check, MeasuredGate, NotJudged, TooEarly, UnmeasuredGate, gate_check
+from .judging.evidence import Check, MeasuredGate, TooEarly, UnmeasuredGate, gate_check
 from .judging.first_baseline import gates_for_first_baseline, with_checks_against_first, without_first
 from .judging.gate_files import Gates, default_gates, for_small_frames, gates_in
 from .judging.gate_fit import (
@@ -36,7 +36,7 @@ from .judging.gate_fit import (
 )
 from .judging.gates import decide, decide_speed
 from .judging.inflated_values import mark_inflated
-from .judging.not_judged import check_not_judged
+from .judging.not_judged import check_lost_parts, check_not_judged
 from .judging.subject_doubt import caveats_on_subjects, doubt_about_subjects
 from .judging.tone import tone_of
 from .judging.votes import Ballots, count_votes
@@ -113,6 +113,7 @@ def apply_rules(aligned: Aligned, gates: Gates) -> Comparison:
     # The counts, such as those of missing and damaged samples. The gates file can allow any count, which then passes.
     for check in *check_missing(results), *check_artefacts(results, gates), *damage.checks, *inflated:
         checks.append(check.allowed() if gates.allows(check.name) else check)
+    checks += check_lost_parts(results, gates)
     comparison = Comparison(
         schema_version=SCHEMA_VERSION,
         suite=results.base.result.suite,
@@ -152,14 +153,11 @@ def _judge_by(aligned: Aligned, gates: Gates) -> Comparison:
         comparison = _against_both_baselines(aligned, aligned.first, gates)
     if round:  # report the confidence that the user asked for, and not the round's stricter one
         comparison = replace(comparison, level=overall_level)
-    # What was not judged comes last, so that it ends no round early. It does not count against the first baseline.
     gaps = check_not_judged(aligned.results, gates, comparison.outcomes)
-    gaps += [check for check in comparison.not_judged if not check.since_first]
-    judged = tuple(check for check in comparison.checks if not isinstance(check.evidence, NotJudged))
-    comparison = replace(comparison, checks=judged)
+    comparison = replace(comparison, checks=(*comparison.checks, *gaps))
     if round and round.is_early and comparison.passed:  # the other prompts may still show a fault
         comparison = replace(comparison, checks=(*comparison.checks, TOO_EARLY))
-    return replace(comparison, checks=(*comparison.checks, *gaps))
+    return comparison
 
 
 def _against_both_baselines(aligned: Aligned, first: Aligned | str, gates: Gates) -> Comparison:
@@ -170,9 +168,12 @@ def _against_both_baselines(aligned: Aligned, first: Aligned | str, gates: Gates
         return without_first(comparison, first)
     try:
         against_first = apply_rules(first, gates_for_first_baseline(gates, first.results))
-        return with_checks_against_first(comparison, against_first, gates.is_last)
     except UserError as error:
         return without_first(comparison, str(error))
+    lost_in_first = [check for check in against_first.lost_parts if check not in comparison.checks]
+    if lost_in_first:
+        return without_first(comparison, lost_in_first[0].text)
+    return with_checks_against_first(comparison, against_first, gates.is_last)
 
 
 def for_round(gates: Gates, round: Round) -> Gates:
@@ -236,7 +237,7 @@ def judge_all(
     for label, student in students:
         # All models' means go into one table, so they are not only compared by prompt.
         aligned = align_saved(base, student, same_noise=False, by_prompt=False, options=options)
-        aligned = with_first_baseline(aligned, student, same_noise=False, options=options)
+        aligned = with_first_baseline(aligned, student, options)
         try:
             verdicts[label] = Verdict(aligned, judge(aligned, gates))
         except UserError as error:

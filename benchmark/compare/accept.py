@@ -24,9 +24,9 @@ from pdmd.io.checksums import sha256
 from pdmd.io.outputs import EARLIER, free_place
 
 from ..features.weights_sources import SOURCES
-from ..judge import judge_strictly
+from ..judge import judge, judge_strictly
 from ..judging.align.estimators import alternative_in, is_default, networks_behind
-from ..judging.align.values import align, first_of
+from ..judging.align.values import align, align_saved
 from ..judging.checks import exit_code
 from ..judging.comparison import Comparison
 from ..judging.gate_files import Gates, read_gates
@@ -48,6 +48,7 @@ from ..results.saved import (
     read_saved,
 )
 from ..results.stale import why_stale
+from ..upgrade.results import KEEPS_FIRST
 from .by_prompt import checked_metrics, results_of, with_flow_of_base
 from .ignored import warn_for_sides
 from .pair.sides import check_not_above_results, pair
@@ -79,7 +80,7 @@ class NotPassedError(UserError):
     """The new result has not passed its `comparison` with the baseline, which therefore stays."""
 
     def __init__(self, comparison: Comparison) -> None:
-        option = "--report-only" if comparison.failed else "--allow-undecided"
+        option = "--report-only" if comparison.failed or comparison.lost_parts else "--allow-undecided"
         super().__init__(f"the baseline stays, since the new result has not passed; to accept it anyway, add {option}")
         self.comparison = comparison
 
@@ -137,8 +138,11 @@ def accept(
             comparison, outcome = _compare(target, saved.path, same_noise, parsed_gates)
             if comparison is None and not report_only:
                 raise UserError(f"{outcome}; to accept the result without a verdict, add --report-only")
-            if comparison is not None and exit_code([comparison.verdict], allow_undecided, report_only):
-                raise NotPassedError(comparison)
+            # A lost part may hide a failure, and accepting would erase the evidence, so only `report_only` waives it.
+            if comparison is not None:
+                may_be_undecided = allow_undecided and not comparison.lost_parts
+                if exit_code([comparison.verdict], may_be_undecided, report_only):
+                    raise NotPassedError(comparison)
         elif has_own_items(target.parent) or _first_file(target).is_file():
             outcome = f"the baseline {target.parent} lacks its {target.name}"
             if not report_only:
@@ -146,10 +150,10 @@ def accept(
 
         now = datetime.now(UTC).isoformat(timespec="seconds")
         entry = {"when": now, "reason": reason.strip(), "replaced": replaced, "comparison": without_folders(outcome)}
-        plan = _plan_for_first(target, saved, comparison, same_noise)
+        plan = _plan_for_first(target, saved, comparison, parsed_gates)
         with replacing(target.parent) as change:
             set_aside = _keep_old_baselines(change, target, plan)
-            _write_baseline(change, saved, target, [*history, entry])
+            _write_baseline(change, saved, target, [*history, entry], plan.keeps_first)
     return Accepted(target, entry, comparison, plan.why_reset, set_aside, _needs_of_a_job(saved))
 
 
@@ -281,40 +285,43 @@ def _compare(old: Path, new: Path, same_noise: bool, gates: Gates | None) -> tup
 class _FirstPlan:
     """What becomes of the folder first/.
 
+    keeps_first         whether it holds a result afterwards
     is_cleared          whether the result in it moves to earlier/
     takes_old_baseline  whether the old baseline goes there, and not to earlier/
     why_reset           for the user: which result is the first baseline from now on, and why; empty if it is the same
     """
 
+    keeps_first: bool
     is_cleared: bool = False
     takes_old_baseline: bool = False
     why_reset: str = ""
 
 
-def _plan_for_first(baseline: Path, new: SavedResult, comparison: Comparison | None, same_noise: bool) -> _FirstPlan:
+def _plan_for_first(baseline: Path, new: SavedResult, comparison: Comparison | None, gates: Gates | None) -> _FirstPlan:
     """Decide which result is the first baseline from now on. `comparison` is that of the old and the new baseline."""
     first = _first_file(baseline)
+    has_first = bool(_files_of(first))
     if not (baseline.exists() or first.is_file()):
-        return _FirstPlan()
-    if comparison is None and _can_compare(first, new.path, same_noise):  # only the old baseline is unusable
-        return _FirstPlan()
-    if comparison is None:
-        return _FirstPlan(first.is_file(), why_reset="this one, since it cannot be compared with the one before")
-    if comparison.failed:  # the user accepts this loss on purpose, so losses count from the new result on
-        return _FirstPlan(first.is_file(), why_reset="this one, since a gate failed")
-    if comparison.first is not None:  # the new result has been judged against first/ too, and has not failed
-        return _FirstPlan()
+        return _FirstPlan(keeps_first=False)
+    if comparison is not None and comparison.failed:  # the user accepts this loss, so losses count from the new result
+        return _FirstPlan(keeps_first=False, is_cleared=has_first, why_reset="this one, since a gate failed")
+    if _is_usable(first, new.path, gates):
+        return _FirstPlan(keeps_first=True)
+    if comparison is None or not _is_usable(baseline, new.path, gates):
+        why_reset = "this one, since it cannot be compared with the one before"
+        return _FirstPlan(keeps_first=False, is_cleared=has_first, why_reset=why_reset)
     # first/ is empty or unusable, so the old baseline is the oldest that can be compared.
-    why_reset = "the one before, since the first one cannot be compared" if first_of(baseline) else ""
-    return _FirstPlan(bool(_files_of(first)), takes_old_baseline=True, why_reset=why_reset)
+    why_reset = "the one before, since the first one cannot be compared" if comparison.lost_parts else ""
+    return _FirstPlan(keeps_first=True, is_cleared=has_first, takes_old_baseline=True, why_reset=why_reset)
 
 
-def _can_compare(base: Path, new: Path, same_noise: bool) -> bool:
+def _is_usable(old: Path, new: Path, gates: Gates | None) -> bool:
+    """Return whether an `old` result is whole and can be compared with the `new` one, as a first baseline must."""
     try:
-        align(base, new, same_noise)
+        aligned = align_saved(read_saved(old), read_saved(new), same_noise=False)
+        return not judge(aligned, gates).lost_parts
     except UserError:
         return False
-    return True
 
 
 def _keep_old_baselines(change: Change, baseline: Path, plan: _FirstPlan) -> dict[str, Path]:
@@ -346,10 +353,10 @@ def _first_file(baseline: Path) -> Path:
 # The files.
 
 
-def _write_baseline(change: Change, saved: SavedResult, target: Path, history: list[Any]) -> None:
+def _write_baseline(change: Change, saved: SavedResult, target: Path, history: list[Any], keeps_first: bool) -> None:
     """Write a result as the baseline `target`, with its `history` in the provenance."""
     _copy_companion_files(change, saved.path, target)
-    provenance = dict(saved.result.provenance) | {"accepted": history}
+    provenance = dict(saved.result.provenance) | {"accepted": history, KEEPS_FIRST: keeps_first}
     generation = dict(saved.result.generation)
     # The path to another tool's samples is relative to the result, which is moving, so it has to be written anew.
     if folder := schema.media_folder(saved.result, saved.path):

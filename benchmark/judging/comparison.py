@@ -21,7 +21,7 @@ from .align.aligned_results import AlignedResults
 from .change_records import CameraChange, Change, SubjectDoubt, ToneChange
 from .checks import FAILED, NOT_MEASURED, UNDECIDED, Caveat, CheckedResult
 from .distributions import Coverage
-from .evidence import ArtefactCount, Check, Count, MeasuredGate, NotJudged, Outcome, SpeedGate
+from .evidence import ArtefactCount, Check, Count, LostPart, MeasuredGate, NotJudged, Outcome, SpeedGate
 from .votes import Preference
 
 SCHEMA_VERSION = 1
@@ -145,6 +145,11 @@ class Comparison(CheckedResult[Check]):
     def not_judged(self) -> list[Check]:
         """The checks that keep the student from passing because something was not judged."""
         return [check for check in self.checks if isinstance(check.evidence, NotJudged)]
+
+    @property
+    def lost_parts(self) -> list[Check]:
+        """Those of `not_judged` that are about a part that a stored result has lost."""
+        return [check for check in self.checks if isinstance(check.evidence, LostPart)]
 
     @property
     def has_prompts(self) -> bool:

@@ -251,6 +251,10 @@ class NotJudged:
     advice: str = ""
 
 
+class LostPart(NotJudged):
+    """A stored result has lost a file or some rows, or the base has lost its first baseline."""
+
+
 Evidence = (
     MeasuredGate | UnmeasuredGate | SpeedGate | ArtefactCount | MissingSamples | InflatedValues | TooEarly | NotJudged
 )

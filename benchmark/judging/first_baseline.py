@@ -14,12 +14,12 @@ from ..results.stored_user_metrics import is_edited
 from .align.aligned_results import AlignedResults
 from .checks import FAILED, UNDECIDED, Caveat
 from .comparison import Comparison
-from .evidence import Check
+from .evidence import Check, LostPart
 from .gate_files import NOT_WORSE, Gates
 from .gates import may_fail_later
 from .user_metric_caveats import SAME_VERSION
 
-WITHOUT_FIRST_BASELINE = Caveat("the losses since the first baseline were not judged", "it cannot be compared")
+NAME_OF_CHECK = "first baseline"
 
 
 def with_checks_against_first(comparison: Comparison, against_first: Comparison, is_last: bool) -> Comparison:
@@ -29,6 +29,8 @@ def with_checks_against_first(comparison: Comparison, against_first: Comparison,
     awaits_more_prompts = not (is_last or comparison.same_files)
     checks = list(comparison.checks)
     for check in against_first.checks:
+        if check in against_first.lost_parts:  # the comparison with the current baseline has named it
+            continue
         decides = check.decides and _decides(check, against_first, awaits_more_prompts)
         checks.append(replace(check, decides=decides, since_first=True))
     changes_without_prompts = tuple(replace(change, prompts=()) for change in against_first.changes)
@@ -38,9 +40,12 @@ def with_checks_against_first(comparison: Comparison, against_first: Comparison,
 
 
 def without_first(comparison: Comparison, reason: str) -> Comparison:
-    """Return the comparison with a note and a caveat that the first baseline was left out for this `reason`."""
-    notes = *comparison.notes, f"the first baseline is left out: {reason}"
-    return replace(comparison, notes=notes).with_caveats(WITHOUT_FIRST_BASELINE)
+    """Return the comparison with a check that rules out a pass, since the first baseline is unusable for this
+    `reason`."""
+    text = "the losses since the first baseline cannot be judged"
+    advice = f"restore the baseline's folder first/, or accept a result with --report-only to begin anew ({reason})"
+    check = Check(NAME_OF_CHECK, UNDECIDED, text, evidence=LostPart(advice))
+    return replace(comparison, checks=(*comparison.checks, check))
 
 
 def gates_for_first_baseline(gates: Gates, results: AlignedResults) -> Gates:

@@ -1,5 +1,5 @@
-"""Keeps a student from passing on something that was not judged: a stale result, a network, another version of a
-measurement, or its suite's main metric.
+"""Keeps a student from passing on something that was not judged: a stale or incomplete result, a network, another
+version of a measurement, or its suite's main metric.
 
 Each rule yields an undecided check, whose evidence says what to do. The samples that a student lacks are a count
 (counts/missing_samples.py), and a gate that the user has named is required (gate_fit.py).
@@ -25,12 +25,12 @@ from .align.aligned_results import AlignedResults
 from .align.measure_again import titles_of
 from .align.versions import is_current
 from .checks import NOT_MEASURED, UNDECIDED
-from .evidence import Check, NotJudged, Outcome
+from .evidence import Check, LostPart, NotJudged, Outcome
 from .gate_files import Gates
 from .lacking_networks import check_networks
 from .thumbnails import BETWEEN_SEEDS, NEEDS_NETWORK, needs_network
 
-VERSIONS = "versions"  # the name of a check
+VERSIONS, LOST_FILE = "versions", "lost file"  # the names of checks
 ACCEPT = "--accept --allow-undecided --reason upgrade"
 
 
@@ -54,6 +54,19 @@ def _stale_results(results: AlignedResults) -> Iterator[Check]:
         if error := why_stale(saved.path):
             advice = f"benchmark the {side} again; its last benchmark ended with: {error}"
             yield Check(f"stale {side}", UNDECIDED, f"the {side}'s result is stale", evidence=NotJudged(advice))
+
+
+def check_lost_parts(results: AlignedResults, gates: Gates) -> Iterator[Check]:
+    """Yield a check for each side that has lost rows of its items.csv, and for each lost file of embeddings that a gate
+    needs. counts/damage.py does the same for the signatures."""
+    losses = []
+    for side, saved in ("base", results.base), ("student", results.student):
+        if saved.has_lost_rows:
+            losses.append(f"the {side}'s items.csv has lost rows")
+    losses += [results.availability(gate.metric).lost_file for gate in gates.gates]
+    for loss in dict.fromkeys(filter(None, losses)):
+        advice = "restore that file, as from version control, or measure the model again"
+        yield Check(LOST_FILE, UNDECIDED, loss, evidence=LostPart(advice))
 
 
 def _other_versions(results: AlignedResults, gates: Gates) -> Iterator[Check]:

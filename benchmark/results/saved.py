@@ -132,6 +132,14 @@ class SavedResult:
         """Whether the result was written with signatures, even if their file is gone."""
         return versions.wrote_signatures(self.result.provenance)
 
+    @property
+    def has_lost_rows(self) -> bool:
+        """Whether items.csv has fewer prompts or samples than result.json says were measured."""
+        stored = self.stored or self
+        result = stored.result
+        seeds = 1 if result.made.model.is_media else len(result.made.suite.seeds)  # a folder may have any number
+        return result.has_prompts and len(stored.items) < result.expected * seeds
+
     @cached_property
     def home(self) -> Path:
         """The folder of the samples: the result's own folder, or the folder that was measured with --media."""

@@ -91,6 +91,11 @@ class Result:
         return "accepted" in self.provenance
 
     @property
+    def keeps_first_baseline(self) -> bool:
+        """Whether a baseline's history says that its folder first/ holds an older baseline."""
+        return self.provenance.get(upgrade.KEEPS_FIRST) is True
+
+    @property
     def round(self) -> Round | None:
         """The last round that the result includes; None if it was not sampled in rounds."""
         suite, planned = self.made.suite, self.made.prompts.planned

@@ -31,6 +31,10 @@ UNUSABLE_FILES = "none: correct the files that Problems lists"
 NOT_A_SAMPLE = "is not a sample"
 #: Up to 0.17.0, a report's tables had these names beside a table of the user's. They go with their report.
 RENAMED_TABLES = "pdmd-table.csv", "pdmd-table.tex"
+#: The key in a baseline's provenance that says whether its folder first/ holds an older baseline.
+KEEPS_FIRST = "keeps_first"
+#: Up to 0.18.0, only these words of a baseline's latest acceptance showed that it had kept a first baseline.
+NOT_FAILED = "gates passed", "gates undecided"
 
 
 def upgraded(content: Content) -> Content:
@@ -81,8 +85,21 @@ def with_causes(content: Content) -> Content:
     return {**content, "provenance": {**provenance, "causes": causes}}
 
 
+def with_keeps_first(content: Content) -> Content:
+    """Up to 0.18.0, a baseline did not record whether it keeps a first baseline. It does if it has replaced another
+    baseline without failing, except in 0.1.0, which kept none."""
+    provenance = content["provenance"]
+    history = provenance.get("accepted")
+    if KEEPS_FIRST in provenance or not (history and isinstance(history, list) and isinstance(history[-1], dict)):
+        return content
+    packages = provenance.get("packages")
+    is_from_0_1 = isinstance(packages, dict) and has_unescaped_cells(provenance)
+    keeps_first = str(history[-1].get("comparison")).startswith(NOT_FAILED) and not is_from_0_1
+    return {**content, "provenance": {**provenance, KEEPS_FIRST: keeps_first}}
+
+
 #: In the order of the releases.
-STEPS = counted_in_prompts, with_kind_of_noise, with_causes
+STEPS = counted_in_prompts, with_kind_of_noise, with_causes, with_keeps_first
 
 
 # The files beside result.json

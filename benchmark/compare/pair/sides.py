@@ -259,7 +259,7 @@ def _outdated_results(
         is_unlike_base = _has_other_weights(base, student, gates, without) or _was_read_differently(base, student)
         outdated = [paths[-1]] if is_unlike_base else []
     # A result stays if its samples are gone, or if it is a baseline that keeps an older one beside it (`first_of`).
-    return [path for path in outdated if _has_samples(saved[path]) and not first_of(path)]
+    return [path for path in outdated if _has_samples(saved[path]) and not first_of(saved[path])]
 
 
 def _has_other_weights(base: SavedResult, student: SavedResult, gates: Gates | None, without: Sequence[str]) -> bool:

@@ -17,6 +17,7 @@ from pathlib import Path
 import numpy as np
 
 from pdmd.errors import UserError
+from pdmd.io.outputs import is_set_aside
 
 from ...results.saved import FIRST_BASELINE, SavedResult, locate, read_saved
 from ..corrections import Rule
@@ -41,7 +42,7 @@ def align(baseline: Path, new: Path, same_noise: bool = True, options: NetworkOp
     Raises UserError if a result is incomplete, or if the two cannot be compared.
     """
     base, student = read_saved(baseline), read_saved(new)
-    return with_first_baseline(align_saved(base, student, same_noise, options=options), student, same_noise, options)
+    return with_first_baseline(align_saved(base, student, same_noise, options=options), student, options)
 
 
 @dataclass(frozen=True)
@@ -145,21 +146,25 @@ def _with_measured_means(values: PairedValues) -> PairedValues:
     return replace(values, measured_means=means)
 
 
-def with_first_baseline(aligned: Aligned, student: SavedResult, same_noise: bool, options: NetworkOptions) -> Aligned:
-    """Return `aligned` with its field `first` filled in, if the base keeps a first baseline."""
-    first = first_of(aligned.results.base.path)
+def with_first_baseline(aligned: Aligned, student: SavedResult, options: NetworkOptions) -> Aligned:
+    """Return `aligned` with its field `first` filled in, if the base keeps a first baseline or should keep one. The
+    first baseline may have other seeds, since the user may have accepted a result with --other-noise."""
+    first = first_of(aligned.results.base)
     if first is None:
         return aligned
     try:
-        return replace(aligned, first=align_saved(read_saved(first), student, same_noise, options=options))
+        return replace(aligned, first=align_saved(read_saved(first), student, same_noise=False, options=options))
     except UserError as error:
         return replace(aligned, first=str(error))
 
 
-def first_of(baseline: Path) -> Path | None:
-    """Return the folder in which a baseline keeps the first baseline, or None if it keeps none."""
-    first = locate(baseline).parent / FIRST_BASELINE
-    return first if locate(first).is_file() else None
+def first_of(baseline: SavedResult) -> Path | None:
+    """Return the folder in which a baseline keeps the first baseline, or None if it keeps none. If its history says
+    that it keeps one, the folder is returned even if it is gone."""
+    folder = baseline.path.parent
+    is_superseded = folder.name == FIRST_BASELINE or is_set_aside(folder.parent)  # its own first/ has not moved with it
+    should_exist = baseline.result.keeps_first_baseline and not is_superseded
+    return folder / FIRST_BASELINE if should_exist or locate(folder / FIRST_BASELINE).is_file() else None
 
 
 def _without_slow_drift(values: PairedValues, results: AlignedResults) -> PairedValues:

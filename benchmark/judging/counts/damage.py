@@ -31,7 +31,7 @@ from ...results import signatures
 from ...stats import ROUNDING
 from ..align.aligned_results import AlignedResults, ReadSignature
 from ..checks import FAILED, PASSED, UNDECIDED, Caveat
-from ..evidence import Check, NotJudged, count_check
+from ..evidence import Check, LostPart, count_check
 from ..gate_files import Gates
 from .count_rules import ALLOWED_RISE
 from .majority import count_against_reference, decide_majority
@@ -164,5 +164,5 @@ class StoredSignatures:
         elif file.is_file():
             cause = f"the {side}'s {signatures.FILE} is of other samples"
         advice = f'{remedy}; to do without this check, write allow = ["{fault_name}"] in a gates file'
-        check = Check(fault_name, UNDECIDED, f"{consequence}, since {cause}", evidence=NotJudged(advice))
+        check = Check(fault_name, UNDECIDED, f"{consequence}, since {cause}", evidence=LostPart(advice))
         return DamageFindings((check,))

@@ -58,21 +58,24 @@ def check_damage(results: AlignedResults, gates: Gates) -> DamageFindings:
     is_large = np.median(np.minimum(student.column("height"), student.column("width"))) >= MIN_SIDE_PIXELS
     with results.signature_readers() as (read_base, read_student):
         stored = StoredSignatures(results, read_base, read_student)
-        findings = _check_partners(stored, gates) if is_large else DamageFindings(check_colours(stored, gates))
+        findings = _check_partners(stored, gates, is_large)
         if results.base.result.suite != FIRST_FRAMES:  # the suite for image-to-video
             return findings
         starts = check_first_frames(stored, gates)
     return replace(findings, checks=starts.checks + findings.checks, caveats=starts.caveats or findings.caveats)
 
 
-def _check_partners(stored: StoredSignatures, gates: Gates) -> DamageFindings:
+def _check_partners(stored: StoredSignatures, gates: Gates, is_large: bool) -> DamageFindings:
     results = stored.results
     surveyed = list(comparable_pairs(stored, evenly(results.paired_rows, SURVEYED_PAIRS)))
     if not surveyed:
         # The thumbnails (`look`) of upside-down samples look unrelated too, so they do not excuse a lost file.
-        if results.student_samples.has("look") and (stored.are_expected or not results.most_pairs_look_unrelated):
+        is_worth_saying = stored.are_expected or (is_large and not results.most_pairs_look_unrelated)
+        if results.student_samples.has("look") and is_worth_saying:
             return stored.report_missing(DAMAGED, gates, "the check for damaged samples did not run")
         return DamageFindings()
+    if not is_large:
+        return DamageFindings(check_colours(stored, gates))
 
     may_reframe = results.base.result.suite != FIRST_FRAMES  # an input image fixes the framing
     findings = DamageFindings()
