@@ -15,7 +15,7 @@ from typing import Any
 from typer.core import TyperCommand, TyperGroup
 
 from pdmd.commands.pointers import PROGRAM, check_command, with_pointers
-from pdmd.commands.repeats import warn_of_repeats
+from pdmd.commands.repeats import check_repeats
 
 #: The column in which descriptions begin. A name that reaches it gets its own line.
 DESCRIPTION_COLUMN = 24
@@ -183,7 +183,7 @@ class GroupedCommand(TyperCommand):
         with with_pointers(str(self.name), parameters):
             remaining = super().parse_args(ctx, args)
         if not ctx.resilient_parsing:
-            warn_of_repeats(str(self.name), parameters, words, ctx.params)
+            check_repeats(str(self.name), parameters, words, ctx.params)
         return remaining
 
     def collect_usage_pieces(self, ctx: Any) -> list[str]:

@@ -2,6 +2,8 @@
 
 The later value still counts, because scripts override an earlier option on purpose. An option that may be repeated,
 such as --lora, uses all of its values. But if those have the form NAME=VALUE, only one value counts for each name.
+
+Two files of gates or of prompts are refused instead, because the user may expect both to be judged.
 """
 
 from __future__ import annotations
@@ -12,13 +14,15 @@ from dataclasses import dataclass
 from shlex import quote
 from typing import Any
 
-from pdmd.errors import warn
+from pdmd.errors import UserError, warn
 
 SET = "--set"
 #: The options of `pdmd train` that are short for a setting. --set overrides them, wherever it stands.
 SHORT_FOR_SETTINGS = ("--method", "--teacher", "--student", "--fake", "--device")
 #: The settings that take several values, separated by commas.
 JOINED_SETTINGS = ("teacher_lora", "sizes")
+#: The options that must not be given two values.
+ONLY_ONCE = ("--gates", "--prompts")
 
 
 @dataclass(frozen=True)
@@ -37,14 +41,14 @@ class Occurrence:
     typed: str
 
 
-def warn_of_repeats(command: str, parameters: Sequence[Any], words: Sequence[str], parsed: Mapping[str, Any]) -> None:
+def check_repeats(command: str, parameters: Sequence[Any], words: Sequence[str], parsed: Mapping[str, Any]) -> None:
     """Warn once for each option or setting that is given different values, of which only one counts.
 
     `parameters` are typer's descriptions of the command's options. `words` are the arguments after the command's name,
     which typer has accepted, and `parsed` has the values that it made of them.
+
+    Raises UserError for such an option in ONLY_ONCE.
     """
-    if not _is_reporting_process(parsed):
-        return
     numeric_options = [
         parameter.opts[0] for parameter in parameters if type(parsed.get(parameter.name)) in (int, float)
     ]
@@ -59,8 +63,10 @@ def warn_of_repeats(command: str, parameters: Sequence[Any], words: Sequence[str
         # The last occurrence counts, except that --set always beats a shortcut such as --device.
         *earlier, used = sorted(occurrences, key=lambda occurrence: occurrence.option == SET)
         ignored = [other for other in earlier if not _is_same_value(other, used, used.option in numeric_options)]
-        if ignored:
-            names = " and ".join(dict.fromkeys(occurrence.typed for occurrence in ignored))
+        names = " and ".join(dict.fromkeys(occurrence.typed for occurrence in ignored))
+        if ignored and used.option in ONLY_ONCE:
+            raise UserError(f"{names} and {used.typed}: pdmd reads only one such file; merge them, or leave one out")
+        if ignored and _is_reporting_process(parsed):
             warn(f"pdmd ignores {names}, because {used.typed} is given too; {_remedy([*ignored, used])}")
 
 
