@@ -200,4 +200,4 @@ def markdown_list(lines: Sequence[str]) -> str:
 
 
 def markdown_table(head: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
-    return grid(head, [list(map(escape, row)) for row in rows])
+    return grid(list(map(escape, head)), [list(map(escape, row)) for row in rows])
