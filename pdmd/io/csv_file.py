@@ -21,6 +21,8 @@ from pdmd.errors import UserError
 FORMULA = re.compile("'*\\s*[-=+@\uff0d\uff1d\uff0b\uff20]")
 ROW_NUMBER = "row"  # the extra first column of a file with a byte order mark; see `spreadsheet_text`
 DECIMAL_COMMA = re.compile(r"-?\d+,\d+(E[-+]\d+)?")
+#: The most that the csv module allows on every system. Its default is less than a prompt may have.
+MAX_CELL_LENGTH = 2**31 - 1
 
 
 def csv_text(rows: Iterable[Sequence[object]]) -> str:
@@ -75,6 +77,7 @@ def read_csv(path: Path, needed: Sequence[str], plain: bool = False) -> list[dic
 
 def _read_table(path: Path) -> tuple[Sequence[str], list[dict[str, str]], bool]:
     """Return a CSV file's columns, its unchanged rows, and whether semicolons separate its cells."""
+    usual_limit = csv.field_size_limit(MAX_CELL_LENGTH)
     try:
         with path.open(encoding="utf-8-sig", newline="") as f:
             header = f.readline()
@@ -85,6 +88,8 @@ def _read_table(path: Path) -> tuple[Sequence[str], list[dict[str, str]], bool]:
         raise UserError(f"cannot read {path}: {error.strerror or error}; a result needs this file") from error
     except (UnicodeDecodeError, csv.Error) as error:
         raise UserError(f"{path} is not a valid CSV file ({error}); run the benchmark again") from error
+    finally:
+        csv.field_size_limit(usual_limit)  # the limit belongs to the whole process
 
 
 def _with_decimal_point(cell: str) -> str:
