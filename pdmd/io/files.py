@@ -32,6 +32,7 @@ from pdmd.errors import UserError
 #: A "part" is a file or folder that is still being written, under a name from `temporary_path`. This glob matches it.
 PART = ".*.part[0-9]*"
 LOCK = ".lock"
+WRITE_TEST = ".pdmd-write-test-"  # begins the name of the folder with which `check_place` tries a place
 HOME = re.compile(r"(?<![^=,])~(?=/)")  # the ~ of a ~/ at the start of the text, or after = or a comma
 LFS = b"version https://git-lfs.github.com/"  # how a Git LFS pointer begins
 LFS_SIZE = 1024  # a pointer has fewer bytes than this
@@ -280,11 +281,16 @@ def check_place(option: str, path: Path, folder: bool = False) -> None:
 
 
 def _try_writing_in(folder: Path) -> None:
-    """Create, rename and delete a test file below a folder. Raises OSError if that fails."""
-    with tempfile.TemporaryDirectory(dir=folder) as test_folder:
-        test_file = Path(test_folder, "tried")
-        test_file.touch()
-        os.replace(test_file, Path(test_folder, "renamed"))
+    """Create, rename and delete a test file below a folder. Raises OSError if that fails. Also deletes the test folders
+    that killed processes have left there."""
+    test_folder = Path(tempfile.mkdtemp(prefix=WRITE_TEST, dir=folder))
+    try:
+        with contextlib.suppress(FileNotFoundError):  # another process has deleted the folder, as this one does below
+            (test_folder / "tried").touch()
+            os.replace(test_folder / "tried", test_folder / "renamed")
+    finally:
+        for path in test_folder, *folder.glob(f"{WRITE_TEST}*"):
+            shutil.rmtree(path, ignore_errors=True)
 
 
 @contextlib.contextmanager
