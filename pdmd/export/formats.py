@@ -26,7 +26,7 @@ from pdmd.teachers.sources.model_files import CARD
 from pdmd.teachers.sources.model_source import ModelSource, find_model
 from pdmd.teachers.sources.name_checks import check_name
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder
-from pdmd.teachers.sources.run_layout import CHECKPOINT_NAME, STUDENT, names_checkpoint, newest_checkpoint
+from pdmd.teachers.sources.run_layout import STUDENT, check_is_finished
 from pdmd.teachers.sources.sampling import EULER
 from pdmd.train.memory.machine import GB, disk_room
 from pdmd.train.students.trained import find_trained
@@ -72,22 +72,13 @@ def check(spec: str, to: Path, form: str) -> None:
     Raises UserError for an unknown model or format, for an unfinished run, and if the folder `to` exists already.
     """
     check_name(spec)
-    _check_is_finished(spec)
+    check_is_finished(spec)
     check_known(f"--format {form}", form, FORMATS)
     if form == "onnx" and not find_spec("onnxscript"):
         raise UserError("--format onnx needs onnxscript: pip install onnxscript")
     if to.exists():
         raise UserError(f"{to} already exists; name a new folder")
     check_place("DIR", to, folder=True)
-
-
-def _check_is_finished(name: str) -> None:
-    """Raise UserError for a run that has only checkpoints. Its later experts may not have been trained at all."""
-    if names_checkpoint(name) and not CHECKPOINT_NAME.fullmatch(Path(name).name):
-        raise UserError(
-            f"{name} is not a finished student; finish the run with pdmd train --resume, or name the checkpoint to "
-            f"export, such as {newest_checkpoint(Path(name))}"
-        )
 
 
 def _prepare(source: ModelSource, form: str, compute: Compute, format_is_stated: bool) -> Export:

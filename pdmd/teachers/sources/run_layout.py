@@ -59,6 +59,15 @@ def names_checkpoint(name: str) -> bool:
     return any(CHECKPOINT_NAME.fullmatch(entry.name) for entry in (run / CHECKPOINTS).glob("step-*"))
 
 
+def check_is_finished(name: str) -> None:
+    """Raise UserError for a run that has only checkpoints. Its later experts may not have been trained at all."""
+    if names_checkpoint(name) and not CHECKPOINT_NAME.fullmatch(Path(name).name):
+        raise UserError(
+            f"{name} is not a finished student; finish the run with pdmd train --resume, or name a checkpoint, such as "
+            f"{newest_checkpoint(Path(name))}"
+        )
+
+
 def newest_checkpoint(path: Path) -> Path:
     """Return the checkpoint that a message suggests for a path of which `names_checkpoint` is true."""
     if CHECKPOINT_NAME.fullmatch(path.name):

@@ -54,7 +54,7 @@ from pdmd.upgrade.identities import identities_of
 def student_of(
     path: Path, device: str, warn: Log, module: FlowModel | None = None, moved: MovedTeacher | None = None
 ) -> ModelSource:
-    """Return the student in the checkpoint at `path`. If `path` is a run, its newest checkpoint is used.
+    """Return the student in the checkpoint at `path`.
 
     The run's teacher is loaded on `device` for a moment. If that teacher is the user's own module, it must be given as
     `module`. If the teacher has moved since training, `moved` is its new place. `warn` gets a warning about experts

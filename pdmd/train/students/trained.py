@@ -1,8 +1,8 @@
 """Finds the model that `pdmd sample`, `bench` or `export` is given, if it may be a student, and that student's teacher.
 
-`find_trained` resolves the model's name. Besides a finished student, the name may mean a checkpoint or an unfinished
-run. The student in a checkpoint has to be extracted first, which needs torch. That import is lazy, so other names load
-no torch, and bad input is refused at once.
+`find_trained` resolves the model's name. Besides a finished student, the name may mean a checkpoint. The student in a
+checkpoint has to be extracted first, which needs torch. That import is lazy, so other names load no torch, and bad
+input is refused at once.
 
 `read_teacher_option` reads the option --teacher, which is needed in two cases. The teacher may be the user's own
 module, given as FILE.py:FUNCTION or as a FlowModel in Python, because a run never stores that code. Or the teacher has
@@ -22,7 +22,7 @@ from pdmd.flow_model import FlowModel
 from pdmd.io.modes import ordinary_modes
 from pdmd.teachers import PIPELINE, UNCONDITIONAL
 from pdmd.teachers.sources.model_source import ModelSource, MovedTeacher, find_model, find_module, find_sampled
-from pdmd.teachers.sources.run_layout import CHECKPOINTS, names_checkpoint
+from pdmd.teachers.sources.run_layout import CHECKPOINTS, check_is_finished, names_checkpoint
 from pdmd.upgrade.identities import identities_of
 
 
@@ -36,7 +36,7 @@ def find_trained(
 ) -> ModelSource:
     """Return the model that a name means. Raises UserError if there is no such model.
 
-    The name of a checkpoint means the student in that checkpoint, and an unfinished run means its newest checkpoint.
+    The name of a checkpoint means the student in that checkpoint. An unfinished run is refused.
 
     Args:
         name: The name as the user gave it.
@@ -45,6 +45,7 @@ def find_trained(
         module: The student's teacher, which must be given if it is the user's own module.
         moved: The teacher's new place, if it has moved since training.
     """
+    check_is_finished(name)
     if not names_checkpoint(name):
         source = find_model(name, module=module) if module else find(name)
         return replace(source, moved_teacher=moved) if moved else source

@@ -51,7 +51,7 @@ from pdmd.teachers.sources.model_source import (
     needs_module,
 )
 from pdmd.teachers.sources.name_checks import full_name
-from pdmd.teachers.sources.run_layout import names_checkpoint, run_of_checkpoint
+from pdmd.teachers.sources.run_layout import check_is_finished, names_checkpoint, run_of_checkpoint
 from pdmd.teachers.sources.sampling import EULER, LEVELS, RequestedSettings
 from pdmd.train.memory.sampling import network_calls
 from pdmd.train.memory.sizes import Size, size_of
@@ -70,6 +70,7 @@ def find_without_weights(name: str, moved: MovedTeacher | None = None) -> ModelS
 
     Raises UserError if there is no such model.
     """
+    check_is_finished(name)
     if names_checkpoint(name):
         return _checkpoint_source(checkpoints.find_checkpoint(Path(name), warn), moved)
     if FUNCTION_NAME.fullmatch(name):
