@@ -75,10 +75,11 @@ def explained(failure: str) -> Iterator[None]:
     """Turn any error of a library in this block into a UserError that begins with `failure` and keeps its cause.
 
     Running out of memory becomes a MemoryError instead, even if the library has wrapped it in another error. For a
-    damaged file of weights, the message advises downloading the file again.
+    damaged file of weights, the message advises downloading the file again. An exit counts as an error too.
     """
     try:
-        yield
+        with exit_as_error(failure):
+            yield
     except UserError:
         raise
     except Exception as error:
@@ -88,6 +89,17 @@ def explained(failure: str) -> Iterator[None]:
         is_damaged = any(type(cause).__name__ == "SafetensorError" for cause in chain)
         advice = "; that file is damaged, so download or copy it again" if is_damaged else ""
         raise UserError(f"{failure}: {first_line(error)}{advice}") from error
+
+
+@contextmanager
+def exit_as_error(failure: str) -> Iterator[None]:
+    """Turn sys.exit() in this block into a UserError that begins with `failure`. The user's code would otherwise end
+    the command with an exit code of its own choice, which may be 0."""
+    try:
+        yield
+    except SystemExit as stop:
+        call = "sys.exit()" if stop.code is None else f"sys.exit({stop.code!r})"
+        raise UserError(f"{failure}: the code has called {call}; make it return, or raise an error") from stop
 
 
 @contextmanager

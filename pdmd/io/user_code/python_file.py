@@ -175,9 +175,10 @@ def _execute(file: Path, module: ModuleType) -> None:
     try:
         with explained(f"cannot run {file}"):
             exec(compile(file.read_bytes(), str(file), "exec"), vars(module))
-    except SystemExit as stop:
-        raise UserError(f"{file} exits when it is run; put its main program under if __name__ == '__main__'") from stop
     except UserError as error:
+        if isinstance(error.__cause__, SystemExit):
+            advice = "put its main program under if __name__ == '__main__'"
+            raise UserError(f"{file} exits when it is run; {advice}") from error
         if isinstance(error.__cause__, ImportError) and has_relative_imports and not module.__package__:
             raise UserError(f"{error}; for relative imports, put an __init__.py into each of its folders") from error
         if isinstance(error.__cause__, ModuleNotFoundError):
