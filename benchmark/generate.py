@@ -10,41 +10,33 @@ batch is a fixed slice of the suite's samples, and the last batch is padded. Ano
 A sample's "identity" is a hash of all that determines it: the model, its settings, the prompt and the seed. A sample
 whose identity is in the folder's manifest is reused, so an interrupted run loses nothing.
 
-The model is usually a teacher, a student or a diffusers pipeline. It may also be a user's Python function, whose
-weights pdmd cannot see. Such a function needs extra care before its old samples are reused.
+Old samples are reused only as far as pdmd can tell that the model would make them again today. A base is the
+exception, since its clips are the cost of a benchmark (generating/reuse.py).
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import replace
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
-from tempfile import TemporaryDirectory
 from typing import Any
 
 import numpy as np
 
-from pdmd.errors import OptionError
+from pdmd.errors import OptionError, exit_as_error
 from pdmd.io.console.progress import Update, no_progress
 from pdmd.io.prompt_files.prompt_set import FirstFrame, Prompt
 from pdmd.media import read_video
 from pdmd.teachers import References
 
-from .generating.earlier import FILES, set_aside
 from .generating.generation import Generation, record_schedule
-from .generating.resume import check_same_model, finish_on_all_ranks, merge_manifests, resume
+from .generating.resume import check_same_model, finish_on_all_ranks, resume
 from .generating.shard import ALONE, Shard
-from .generating.writer import NewSample, SampleWriter, save_sample
+from .generating.writer import NewSample, SampleWriter
 from .samples.manifest import Sample, read_manifest
 from .suites import DIVERSITY, Suite
 
 #: How many batches have their prompts encoded together.
 BATCHES_ENCODED_AHEAD = 16
-#: To check that a function still gives the same pictures, its first old samples are made again. Of the later samples,
-#: up to as many are made again, or one in REDRAW_ONE_IN if that is more.
-REDRAWN_SAMPLES, REDRAW_ONE_IN = 3, 20
-#: The mean difference in grey levels that still counts as the same, because another kernel rounds differently.
-MAX_REDRAW_DIFFERENCE = 4
 
 
 def generate(
@@ -53,15 +45,13 @@ def generate(
     progress: Update = no_progress,
     shard: Shard = ALONE,
     log: Callable[[str], object] = lambda text: None,
-    continues: bool = False,
     is_warm: bool = False,
 ) -> list[Sample]:
     """Generate the samples that the folder `out` does not hold yet. Return the manifest, in the order of the prompts.
 
     In a distributed run, each rank (`shard`) generates a share of the batches, and only rank 0 returns all samples.
 
-    With --until-decided, this is called once for each round of further prompts, and `continues` is true from the
-    second round on. A model that `is_warm` needs no warm-up before it is timed.
+    A benchmark in rounds calls this once for each round. A model that `is_warm` needs no warm-up before it is timed.
 
     Raises UserError if a file cannot be written.
     """
@@ -77,9 +67,7 @@ def generate(
     planned = {generation.identity(prompt, seed): (prompt, seed) for prompt, seed in generation.samples()}
     due_this_round = {key: (prompt, seed) for key, (prompt, seed) in planned.items() if generation.is_in_round(prompt)}
     if shard.rank == 0:  # it prepares the folder while the other ranks wait
-        old = resume(generation, out, planned)
-        if old and is_function and not continues:
-            _check_old_samples(generation, out, planned, log, old)
+        resume(generation, out, planned)
     shard.wait()
     if shard.rank > 0:
         check_same_model(generation, out, shard.rank)
@@ -153,9 +141,10 @@ def call_model(method: Callable[..., Any], generation: Generation, rows: Sequenc
     texts = [prompt.text for prompt, _ in rows]
     seeds = [seed for _, seed in rows]
     images = [_read_images(prompt.first_frame) for prompt, _ in rows if prompt.first_frame]
-    if not images:
-        return method(texts, seeds, generation.suite.frames)
-    return method(texts, seeds, generation.suite.frames, images=images)
+    with exit_as_error(generation.model.name):
+        if not images:
+            return method(texts, seeds, generation.suite.frames)
+        return method(texts, seeds, generation.suite.frames, images=images)
 
 
 def _read_images(files: FirstFrame) -> References:
@@ -178,48 +167,3 @@ def check_length(generation: Generation, frames: int) -> None:
 def needs_clips_message(model_name: str, suite: Suite) -> str:
     advice = "leave out --clips" if suite.name == DIVERSITY.name else f"use --suite {DIVERSITY.name}"
     return f"model {model_name} makes single images, but suite {suite.name} needs clips; {advice}"
-
-
-def _check_old_samples(
-    generation: Generation,
-    out: Path,
-    planned: Mapping[str, tuple[Prompt, int]],
-    log: Callable[[str], object],
-    old: Mapping[str, Sample],
-) -> None:
-    """Check that a user's function still makes its `old` samples, by making some of them again.
-
-    The function may load other weights or call another engine, although its file is the same. If a sample differs, all
-    old samples are moved out of the way.
-
-    The first samples are made in their old order, because a cache may wrongly carry over from one call to the next.
-    The others come from all over the list, because new weights may change only the prompts of one topic.
-    """
-    name = generation.model.name
-    keys = list(old)
-    first_keys, later_keys = keys[:REDRAWN_SAMPLES], keys[REDRAWN_SAMPLES:]
-    step = min(REDRAW_ONE_IN, 1 + len(later_keys) // REDRAWN_SAMPLES)
-    checked = first_keys + later_keys[::-step][::-1]  # counted from the end, so that the last sample is among them
-
-    batches = generate_batches(replace(generation, batch_size=1), [[planned[key]] for key in checked])
-    for key, batch in zip(checked, batches, strict=True):
-        with TemporaryDirectory() as folder:  # so that old and new have the same loss from compression
-            new = save_sample(generation, Path(folder), NewSample(key, *planned[key], batch[0]))
-            is_unchanged = _look_alike(Path(folder, new.file), out / old[key].file)
-        if not is_unchanged:
-            set_aside(out, FILES, "samples", f"samples that {name} no longer makes, although its file is the same")
-            merge_manifests(out, planned)
-            return
-    log(
-        f"{name}: reusing {len(old)} samples of an earlier run, since its code is the same and {len(checked)} of them "
-        "were made again and look the same"
-    )
-
-
-def _look_alike(file: Path, other: Path) -> bool:
-    """Return whether two files have the same shape, and nearly the same pixels on average."""
-    first, second = read_video(file).frames, read_video(other).frames
-    if first.shape != second.shape:
-        return False
-    difference = np.maximum(first, second) - np.minimum(first, second)  # uint8 has no negative values
-    return bool(difference.mean() <= MAX_REDRAW_DIFFERENCE)

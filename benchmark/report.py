@@ -10,17 +10,15 @@ A label is the name under which a report shows a model. render/ has the record, 
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from pdmd.errors import UserError, note, visible, warn
+from pdmd.errors import UserError, note, visible
 from pdmd.io.markers import COMPARISON
 from pdmd.io.outputs import write_output
 
 from .judge import Verdict
-from .judging.teacher_results import nfe_of
 from .metrics.quality.to_base import PAIR_METRICS
 from .render.contact_sheet import write_picture
 from .render.formats.markdown_text import escape
@@ -32,14 +30,10 @@ from .render.record.models import SameSeedValue
 from .render.record.report import Report, report_of
 from .render.text import report_md
 from .results.saved import SavedResult, with_rows
-from .results.schema import Result, is_teacher
+from .results.schema import Result
 from .same_seed.check import Rule
 from .same_seed.pairs import check_all, pairs_of_results
 from .same_seed.result import SameSeedComparison
-from .samples.speed import rounded
-
-#: Without their NFE, one model counts as slower than another if it takes this many times as long.
-CLEARLY_SLOWER = 1.5
 
 
 def write_report(result: Result, out: Path) -> None:
@@ -107,26 +101,3 @@ def write_page(reporter: Reporter[Any], *paths: Path, quiet: bool = False) -> No
         write_output(path, html, COMPARISON)
     if not quiet:
         print(f"page: {visible(paths[-1])}")
-
-
-def warn_of_fast_base(report: Report) -> None:
-    """Warn if a base that pdmd has guessed looks like the faster model, because all verdicts are then reversed."""
-    for student in report.students:
-        evidence = _why_faster(report.base.saved.result, student.saved.result)
-        if evidence and not student.is_undistilled:
-            advice = f"to judge the others against {student.label}, add --base {shlex.quote(student.label)}"
-            warn(f"the base {report.base.label} looks like the faster model ({evidence}); {advice}")
-            return
-
-
-def _why_faster(base: Result, other: Result) -> str:
-    """The NFE decides if both models have one. Next comes a clear difference in time, and last which is a teacher."""
-    if nfe_of(base) and nfe_of(other):
-        return f"{nfe_of(base)} NFE against {nfe_of(other)}" if nfe_of(base) < nfe_of(other) else ""
-    if base.speed and other.speed:
-        base_seconds, other_seconds = base.speed.unbatched().seconds, other.speed.unbatched().seconds
-        if other_seconds > CLEARLY_SLOWER * base_seconds:
-            return f"{rounded(base_seconds)} s a sample against {rounded(other_seconds)}"
-        if base_seconds > CLEARLY_SLOWER * other_seconds:
-            return ""
-    return "only the other is known to be a teacher" if is_teacher(other) and not is_teacher(base) else ""

@@ -24,13 +24,15 @@ from pdmd.io.console.once import log_once_per_command
 from pdmd.io.console.terminal import log
 from pdmd.io.modes import ordinary_modes, restoring_bars
 
+from .generating.reuse import resumable
 from .judge import judge_all
 from .judging.align.measure_again import NetworkOptions
 from .judging.base import with_base_first
 from .judging.comparison import Comparison
 from .judging.gate_files import Gates, read_gates
+from .judging.guessed_base import check_guessed_among
 from .render.record.report import Report
-from .report import joint_report, warn_of_fast_base, write_joint_report, write_report
+from .report import joint_report, write_joint_report, write_report
 from .result import make_result, write_result
 from .results.judging import with_recorded_gates
 from .results.reports import delete_reports, dropped_rows_note
@@ -38,7 +40,7 @@ from .results.schema import is_undistilled
 from .running.networks import same_seed_rule
 from .running.request import Request
 from .running.session import started
-from .running.until_decided import rounds_until_decided, with_seeds_of_base
+from .running.until_decided import rounds_until_decided, with_stored_seeds
 from .samples.sample_folder import SampleFolder
 from .score import score
 
@@ -64,7 +66,7 @@ class SuiteRun:
 
 def run_benchmark(request: Request) -> SuiteRun:
     """Measure all models of a request, and judge them against the base."""
-    request = with_seeds_of_base(request)
+    request = with_stored_seeds(request)
     same_seed = same_seed_rule(request)  # how --same-seed compares pairs of samples; None without that option
     gates = read_gates(request.gates) if request.gates else None
     folders = request.match_media()
@@ -77,13 +79,13 @@ def run_benchmark(request: Request) -> SuiteRun:
     if note := dropped_rows_note(request.out, files_to_compare):
         log_once_per_command(note)
     delete_reports(request.out)  # they may describe other results
+    if request.guesses_base:  # the times are known by now
+        check_guessed_among(with_base_first(files_to_compare, request.base_file))
     try:
         with ordinary_modes():  # suspends the modes that a caller in Python may have set, such as autocast
             results = with_base_first(files_to_compare, request.base_file)
             verdicts = judge_all(results, gates, NetworkOptions(request.weights, request.device))
             report = joint_report(results, verdicts, request.command, same_seed)
-            if not request.base_file:
-                warn_of_fast_base(report)
             write_joint_report(report, request.out)
     except UserError as error:
         log(f"no joint report: {error}")
@@ -126,9 +128,9 @@ def run_suite(request: Request) -> list[Path]:
     """Run a benchmark from Python. Returns the path of each result.json: first the models', then the folders'.
 
     Each model gets out/NAME/ with its samples, its result and its reports. Several models on the same prompts also get
-    a joint report in out/. Existing samples are reused. In a distributed run, only rank 0 returns paths.
+    a joint report in out/. Samples that still hold are reused. In a distributed run, only rank 0 returns paths.
 
     Raises UserError for bad input, before any sample is generated, and if another process works in one of the folders.
     """
-    with restoring_bars():
+    with restoring_bars(), resumable(request.result_folders):
         return run_benchmark(request).files

@@ -20,11 +20,11 @@ import json
 import sys
 from collections.abc import Sequence
 from dataclasses import replace
-from itertools import cycle, islice
+from itertools import chain, cycle, islice
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from pdmd.errors import UserError, visible
+from pdmd.errors import UserError, exit_as_error, visible
 from pdmd.flow_model import FlowModel
 from pdmd.io.checksums import json_sha256
 from pdmd.io.console.once import one_command
@@ -37,8 +37,6 @@ from ..suites import (
     ALL,
     DIVERSITY,
     FIRST_FRAMES,
-    MIXTURE,
-    UNCONDITIONAL,
     Suite,
     for_clips_only,
     for_editing,
@@ -60,6 +58,7 @@ if TYPE_CHECKING:
     from ..run import SuiteRun
     from ..running.request import Request
     from ..running.unloaded import LazyModel
+    from .benching.old_results import Marks
 
 
 def bench(**arguments: Any) -> None:
@@ -90,21 +89,21 @@ bench.__signature__ = inspect.signature(Options, eval_str=True)  # type: ignore[
 def run_bench(options: Options, call: Call | None = None) -> Measured:
     """Run the benchmark, and return its results and verdicts. `call` is None for the command line.
 
-    If a model fails, its result from an earlier run is marked as stale, so that nobody takes it for the new result.
+    A model's result from an earlier run is marked as stale until the new one is saved, so nobody takes it for that.
     """
-    from ..results.stale import marking_stale
+    from .benching.old_results import marking_stale
 
     with one_command(options.quiet), json_output(options.json) as write:
         comparison_files.clear_files(options)
         suites = checked_suites(options)
-        with marking_stale(_result_folders(options, suites), options.json, options.has_several_rows):
-            measured = _bench(options, suites, call)
+        with marking_stale(options, suites) as marks, exit_as_error("pdmd bench"):
+            measured = _bench(options, suites, call, marks)
         if measured.numbers:
             write(as_json(measured.numbers))
     return measured
 
 
-def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Measured:
+def _bench(options: Options, suites: Sequence[Suite], call: Call | None, marks: Marks) -> Measured:
     """Find the models, run each suite on them, and return the results. A dry run and the action prepare-i2v stop
     earlier, and return no results."""
     from pdmd.io.console.terminal import show
@@ -131,6 +130,7 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Meas
         adds_teacher = chosen.with_teacher != options.with_teacher
         command = provenance.command("--model", *chosen.model or (), *(["--with-teacher"] if adds_teacher else []))
         options = chosen
+        marks.add(options, suites)
     names_to_load = [name for name in options.model or [] if name not in call.in_memory]
     if options.model:  # the name RUN/checkpoints stands for each checkpoint in that folder
         options = replace(options, model=with_each_checkpoint(options.model))
@@ -165,6 +165,8 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Meas
 
     # 4. Complete the requests. That validates all of them before the first one runs.
     requests = _with_models(requests, options, models)
+    result_folders = list(chain.from_iterable(request.result_folders for request in requests))
+    marks.keep_only(result_folders)
     # A module has a `condition` if it takes prompts. Its own prompts are then used, unless the user has given others.
     teacher_module = own_teacher.module if own_teacher else None
     if teacher_module and teacher_module.condition and not options.prompts:
@@ -184,16 +186,18 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Meas
         requests = [replace(request, prompts=file) for request in requests]
 
     # 5. Run the suites one by one.
+    from ..generating.reuse import resumable
     from ..run import run_benchmark  # slow to import
 
     measured = Measured({}, [])
-    for request in requests:
-        run = _run(request, sources) if call.shows_results else run_benchmark(request)
-        comparison_files.write_files(options, run)
-        measured.numbers.update(comparison_files.numbers_of(options, run))
-        measured.results.extend(run.files)
-        for student, verdict in run.verdicts.items():
-            measured.verdicts[f"{student} ({request.suite.name})" if len(requests) > 1 else student] = verdict
+    with resumable(result_folders):
+        for request in requests:
+            run = _run(request, sources) if call.shows_results else run_benchmark(request)
+            comparison_files.write_files(options, run)
+            measured.numbers.update(comparison_files.numbers_of(options, run))
+            measured.results.extend(run.files)
+            for student, verdict in run.verdicts.items():
+                measured.verdicts[f"{student} ({request.suite.name})" if len(requests) > 1 else student] = verdict
     return measured
 
 
@@ -277,16 +281,6 @@ def _names_media_first() -> bool:
         if option in ("--media", "--model"):
             return option == "--media"
     return False
-
-
-def _result_folders(options: Options, suites: Sequence[Suite]) -> list[tuple[Path, str]]:
-    """Return the folders into which the benchmark may write results, each with the name of its suite."""
-    if options.action or options.dry_run:
-        return []
-    names = [suite.name for suite in suites]
-    if not options.suite:  # the models may turn out to take no prompts; their results then go under these names
-        names += [UNCONDITIONAL, MIXTURE]
-    return [(options.folder_of(name), name) for name in names]
 
 
 def _with_length_and_batch_size(

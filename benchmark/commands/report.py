@@ -64,19 +64,20 @@ def report_on(paths: Sequence[Path], out: Path, base: str | None = None) -> tupl
     from ..compare.by_prompt import with_flow_of_base
     from ..judge import judge_all
     from ..judging.base import with_base_first
-    from ..report import joint_report, warn_of_fast_base, write_joint_report
+    from ..judging.guessed_base import check_guessed_among
+    from ..report import joint_report, write_joint_report
 
     if out.exists() and not out.is_dir():
         raise UserError(f"--out {out} is a file; reports need a folder")
     results = with_base_first(paths, base)
+    if base is None and len(paths) > 1:
+        check_guessed_among(results)
     base_result = next(iter(results.values()))
     # Values of optical flow are only comparable if one estimator has measured them. So a result that got a newer
     # default estimator than the base is measured again with the base's.
     results = {label: with_flow_of_base(base_result, saved) for label, saved in results.items()}
     # One path has nothing to be judged against. A sets.json may hold several results, but it has no samples to pair.
     record = joint_report(results, judge_all(results) if len(paths) > 1 else {})
-    if base is None:
-        warn_of_fast_base(record)
     return write_joint_report(record, out), record
 
 

@@ -32,6 +32,7 @@ from pdmd.teachers.sources.model_source import FUNCTION, Outline
 from ..generate import call_model, generate
 from ..generating.earlier import MANIFESTS, RECORD, record_in, set_aside
 from ..generating.generation import Generation
+from ..generating.reuse import resumable
 from ..running import first_frames
 from ..suites import DIVERSITY, FIRST_FRAMES, MOTION, Suite, load_prompts
 
@@ -78,7 +79,7 @@ def sample_prompts(model: Any, job: PromptJob) -> None:
         warn(warning)
 
     _log(f"sampling {model.name}: {getattr(model, 'sampling', '')}")
-    with lock_folder(job.out / LOCKED), progress_bars() as bars:
+    with lock_folder(job.out / LOCKED), resumable([job.out]), progress_bars() as bars:
         previous = record_in(job.out)
         if previous and previous["media"].get("frames") != generation.suite.frames:
             set_aside(job.out, OWN_FILES, "samples", "samples of another length")

@@ -117,15 +117,17 @@ def results_of(sides: Sides) -> list[Path]:
 
         results = make_results(sides.request, list(sides.to_measure.values()), sides.gates)
         new_results = dict(zip(sides.to_measure, results, strict=True))
-    for folder, old_result in sides.replaced.items():  # a result that was measured again keeps its marks and gates
-        _copy_stale_mark(old_result.path, new_results[folder])
+    for folder, new_result in new_results.items():
+        old_file = sides.replaced[folder].path if folder in sides.replaced else folder / "result.json"
+        _copy_stale_mark(old_file, new_result)
+    for folder, old_result in sides.replaced.items():  # a result that was measured again keeps its gates
         if recorded := recorded_gates(old_result.result):
             save(with_recorded_gates(load(new_results[folder]), *recorded), new_results[folder])
     return [new_results.get(path.resolve(), locate(path)) for path in sides.paths]
 
 
 def _copy_stale_mark(old_result: Path, new_result: Path) -> None:
-    """Mark a result that was measured again as stale if, and only if, the old result is stale.
+    """Mark a new result as stale if, and only if, the old result of its samples is stale, or would be if it existed.
 
     A result is stale if a later benchmark in its folder broke off. Measuring its samples again makes them no newer.
     """

@@ -1,6 +1,6 @@
 """Protects the samples that are already in a model's folder, `out`, when a benchmark writes into that folder again.
 
-Samples can take hours, so they are never thrown away. Suppose that a model was benchmarked with 4 steps, and now runs
+Samples can take hours, so they are not thrown away. Suppose that a model was benchmarked with 4 steps, and now runs
 with 8. `make_room` moves the old samples and their result into out/earlier/SAMPLER-HASH/, and says why. If the model is
 later run with 4 steps again, they move back and are reused.
 
@@ -18,10 +18,9 @@ from pathlib import Path
 from shlex import quote
 from typing import Any
 
-from pdmd.errors import UserError, note, warn
+from pdmd.errors import UserError, note
 from pdmd.io.checksums import json_sha256
 from pdmd.io.files import identity_without_path, parse_json
-from pdmd.io.libraries.installed import SAMPLING, version_of
 from pdmd.io.outputs import EARLIER, free_place, move_aside
 from pdmd.io.records import Difference, differences
 from pdmd.teachers.sources.model_files import PIN
@@ -35,11 +34,13 @@ SCHEDULE = "schedule"
 #: FILES is all that a benchmark writes beside the record: the result, the manifests that list the samples, and last the
 #: samples themselves, in media/. Anything else in the folder is the user's.
 RESULT_FILES = (
-    *("result.json", "stale.txt", "report.md", "report.html", "clips.png", "seeds.png"),
+    *("result.json", "report.md", "report.html", "clips.png", "seeds.png"),
     *("items.csv", "prompts.csv", "embeddings.npz", "dinov[23].npz", "signatures.npz"),
 )
 MANIFESTS = ("manifest*.jsonl", "others.jsonl")
 FILES = (*RESULT_FILES, *MANIFESTS, "media")
+#: The folder in earlier/ for the samples that a model has had to make anew, although its settings were the same.
+OUTDATED = "outdated"
 #: It is appended to a teacher's name if another model of the benchmark has the same name.
 TEACHER_SUFFIX = "-teacher"
 #: The entries of a record that an option of the same name sets.
@@ -66,17 +67,17 @@ def make_room(out: Path, record: Mapping[str, Any]) -> None:
         previous = record_in(out)
         if previous is None:
             set_aside(out, (RECORD, *MANIFESTS), "files", "lists of samples that are not pdmd's")
-        elif _series_name(previous) != _series_name(record) and _has_samples(out):
+        elif series_name(previous) != series_name(record) and has_samples(out):
             _set_samples_aside(out, previous, record)
-        if not _has_samples(out):
-            _bring_back(out, out / EARLIER / _series_name(record))
-        if not _has_samples(out):
+        if not has_samples(out):
+            _bring_back(out, out / EARLIER / series_name(record))
+        if not has_samples(out):
             _copy_from_other_name(out, record)
     except OSError as error:
         raise UserError(f"cannot move the earlier samples in {out}: {error.strerror}; give another --out") from error
 
 
-def _series_name(record: Mapping[str, Any]) -> str:
+def series_name(record: Mapping[str, Any]) -> str:
     """Return SAMPLER-HASH, which names a record's series of samples, and its folder in earlier/.
 
     The hash does not cover --limit, so a run with more prompts can reuse the samples of a run with fewer.
@@ -110,13 +111,13 @@ def record_in(folder: Path) -> Mapping[str, Any] | None:
     """Return the folder's generation.json, or None if it is missing or damaged. The samples' model is then unknown."""
     try:
         record = parse_json((folder / RECORD).read_bytes())
-        _series_name(record)  # raises if a part of the record is missing or has the wrong type
+        series_name(record)  # raises if a part of the record is missing or has the wrong type
     except OSError, ValueError, KeyError, TypeError, AttributeError:
         return None
     return record
 
 
-def _has_samples(folder: Path) -> bool:
+def has_samples(folder: Path) -> bool:
     return any((folder / "media").glob("[!.]*"))
 
 
@@ -147,7 +148,7 @@ def _set_samples_aside(out: Path, previous: Mapping[str, Any], record: Mapping[s
     """Move the samples in `out`, which `previous` describes, into earlier/ with their result. Say what differs in
     the new `record`."""
     # An existing folder is used again if it has no samples, as after an interrupted move.
-    place = free_place(out / EARLIER / _series_name(previous), may_go=lambda place: not (place / "media").exists())
+    place = free_place(out / EARLIER / series_name(previous), may_go=lambda place: not (place / "media").exists())
     _move_samples_and_result(out, place)
     changes = differences(_what_decides(previous), _what_decides(record))
     note(f"{out} had other samples: {listed(changes)}; they are now in {place}; {way_back(changes)}")
@@ -185,6 +186,15 @@ def set_aside(out: Path, patterns: Sequence[str], name: str, what: str) -> None:
     note(f"{out} had {what}; see {place}")
 
 
+def set_outdated_aside(out: Path) -> Path:
+    """Move the samples in `out` and their result into earlier/, from where they are never restored, and return their
+    folder. They replace the last such samples, so that a job that runs every day does not fill the disk."""
+    place = out / EARLIER / OUTDATED
+    shutil.rmtree(place, ignore_errors=True)
+    move_aside({entry: place / entry.name for entry in _matching_paths(out, FILES)})
+    return place
+
+
 def _matching_paths(folder: Path, patterns: Sequence[str]) -> list[Path]:
     entries: list[Path] = []
     for pattern in patterns:
@@ -202,15 +212,14 @@ def _copy_from_other_name(out: Path, record: Mapping[str, Any]) -> None:
     manifests expose the incomplete files.
     """
     other_folder = under_other_name(out)
-    for folder in (other_folder, other_folder / EARLIER / _series_name(record)):
+    for folder in (other_folder, other_folder / EARLIER / series_name(record)):
         previous = record_in(folder)
-        if previous and _series_name(previous) == _series_name(record) and _has_samples(folder):
+        if previous and series_name(previous) == series_name(record) and has_samples(folder):
             (out / "media").mkdir(parents=True, exist_ok=True)
             for file in _matching_paths(folder, (RECORD, *MANIFESTS)):
                 shutil.copyfile(file, out / file.name)
             for sample in (folder / "media").glob("[!.]*"):
                 shutil.copyfile(sample, out / "media" / sample.name)
-            warn_of_other_libraries(folder)
             return
 
 
@@ -225,7 +234,7 @@ def under_other_name(out: Path) -> Path:
 
 
 def _what_decides(record: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the entries of a record that `_series_name` covers, under the names that messages use."""
+    """Return the entries of a record that `series_name` covers, under the names that messages use."""
     model, media, prompts, first_frames = _series(record)
     entries = {ENTRY_NAMES.get(key, key): value for key, value in model.items()}
     entries |= record.get("computed", {})  # has the dtype and the device even if they are the defaults
@@ -276,7 +285,7 @@ def earlier_batch_sizes(out: Path, record: Mapping[str, Any]) -> list[int]:
             continue
         rebatched = {**record, "media": record["media"] | {"batch_size": batch_size}}
         has_same_length = previous["media"].get("frames") == record["media"]["frames"]
-        if has_same_length and _series_name(previous) == _series_name(rebatched):
+        if has_same_length and series_name(previous) == series_name(rebatched):
             counts[batch_size] = max(counts[batch_size], len(list(folder.glob("media/[!.]*"))))
     return [batch_size for batch_size, count in counts.most_common() if count]
 
@@ -289,16 +298,5 @@ def recorded_schedule(out: Path, record: Mapping[str, Any]) -> dict[str, Any]:
     previous = record_in(out)
     if previous is None or SCHEDULE not in previous:
         return {}
-    is_same = _series_name(previous) == _series_name(record) and previous["media"] == record["media"]
+    is_same = series_name(previous) == series_name(record) and previous["media"] == record["media"]
     return {SCHEDULE: previous[SCHEDULE]} if is_same else {}
-
-
-def warn_of_other_libraries(out: Path) -> None:
-    """Warn if reused samples were made with other library versions, since the next result records today's versions."""
-    try:
-        recorded = dict(parse_json((out / "result.json").read_bytes())["provenance"]["packages"])
-    except OSError, ValueError, KeyError, TypeError:  # a run that was killed has no result yet
-        return
-    changed = [f"{name} {recorded[name]}" for name in SAMPLING if recorded.get(name) not in (None, version_of(name))]
-    if changed:
-        warn(f"{out} has samples from {', '.join(changed)}, which are reused; to make them anew, give another --out")

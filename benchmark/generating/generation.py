@@ -26,7 +26,7 @@ from pdmd.teachers.sources.model_source import FUNCTION
 
 from ..samples.rounds import PLANNED, PLANNED_SEEDS
 from ..suites import ONLY_SAMPLES, SEED_BLOCK, Suite
-from .earlier import RECORD, SCHEDULE
+from .earlier import RECORD, SCHEDULE, record_in
 
 if TYPE_CHECKING:
     from pdmd.sample import Model
@@ -45,6 +45,8 @@ class Generation:
     codec          how clips are encoded
     round_ids      with --until-decided, the ids of the prompts of all rounds so far; None if all are sampled at once
     planned_seeds  if rounds add seeds, the number that the last round would have; otherwise 0
+    is_reference   whether its samples only serve to judge others, as a base's do; they are then always reused
+    has_user_code  whether the model is the user's module or object, whose code its identity does not cover
     """
 
     suite: Suite
@@ -54,6 +56,8 @@ class Generation:
     codec: Codec = CODEC
     round_ids: frozenset[str] | None = None
     planned_seeds: int = 0
+    is_reference: bool = False
+    has_user_code: bool = False
 
     @property
     def abilities(self) -> Abilities:
@@ -204,4 +208,4 @@ def record_schedule(generation: Generation, out: Path, log: Callable[[str], obje
         if not generation.abilities.is_from_pdmd:
             name = generation.model.name
             log(f"reused the samples of {name}, made at {schedule}" if reused else f"sampled {name} at {schedule}")
-        write_record(out, generation.record() | {SCHEDULE: schedule.stored})
+        write_record(out, {**(record_in(out) or generation.record()), SCHEDULE: schedule.stored})

@@ -20,7 +20,6 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from typing import Any
 
 from pdmd.errors import UserError, note
 from pdmd.io.checksums import digest
@@ -34,15 +33,16 @@ from pdmd.io.records import differences
 from ..samples.manifest import OTHER_SAMPLES, RANK_MANIFESTS, Sample, grouped, is_file, manifest_line, read_manifest
 from ..samples.record import GenerationRecord
 from ..upgrade.samples import with_todays_identities
-from .earlier import RECORD, make_room, record_in, recorded_schedule, warn_of_other_libraries
+from .earlier import RECORD, make_room, record_in, recorded_schedule
 from .generation import Generation, write_record
+from .reuse import LIBRARIES, drop_outdated_samples
 from .shard import Shard
 
 
-def resume(generation: Generation, out: Path, wanted: Mapping[str, tuple[Prompt, int]]) -> dict[str, Sample]:
-    """Prepare a folder for the `wanted` samples, and return the intact samples that it already holds, by identity.
+def resume(generation: Generation, out: Path, wanted: Mapping[str, tuple[Prompt, int]]) -> None:
+    """Prepare a folder for the `wanted` samples, and list in its manifest those that can be reused.
 
-    Another model's samples are moved aside. Only rank 0 calls this.
+    Another model's samples are moved aside, and so are outdated samples of this model. Only rank 0 calls this.
     """
     # In two rare cases a sample is still good although its identity has changed. It then gets the new identity.
     if adopted := with_todays_identities(_listed_samples(out), generation, wanted, out):
@@ -52,14 +52,12 @@ def resume(generation: Generation, out: Path, wanted: Mapping[str, tuple[Prompt,
     has_wanted_samples = any(sample.identity in wanted for sample in _listed_samples(out))
     if not has_wanted_samples:
         make_room(out, record)  # sets another model's samples aside, and restores this model's earlier ones
+    libraries = drop_outdated_samples(generation, out)
     # Reused samples keep the schedule that the record had for them.
-    write_record(out, record | recorded_schedule(out, record))
+    write_record(out, record | recorded_schedule(out, record) | {LIBRARIES: libraries})
     for half_written in (out / "media").glob(PART):
         half_written.unlink()
-    old = merge_manifests(out, wanted, partial(_is_intact, out))
-    if old:
-        warn_of_other_libraries(out)
-    return old
+    merge_manifests(out, wanted, partial(_is_intact, out))
 
 
 def note_finished(out: Path, sample: Sample, rank: int) -> None:
@@ -176,7 +174,6 @@ def _follow_edited_list(generation: Generation, out: Path, wanted: Mapping[str, 
     listed = _samples_by_identity([out / OTHER_SAMPLES, out / "manifest.jsonl", *sorted(out.glob(RANK_MANIFESTS))])
     unwanted = [sample for key, sample in listed.items() if key not in wanted]
     unwanted_by_text = grouped(unwanted, lambda sample: sample.prompt)
-    old_model = _model_before_edit(generation, previous.model.stored, _listed_samples(out))
 
     # For each sample that is missing, look for an old one that differs only in its prompt's id.
     moves: dict[str, Sample] = {}  # the new line in the manifest, by the old identity
@@ -185,7 +182,7 @@ def _follow_edited_list(generation: Generation, out: Path, wanted: Mapping[str, 
         if key in listed:
             continue
         for old in unwanted_by_text.get(prompt.text, []):
-            has_same_inputs = generation.identity(replace(prompt, id=old.id), old.seed, old_model) == old.identity
+            has_same_inputs = generation.identity(replace(prompt, id=old.id), old.seed) == old.identity
             if not has_same_inputs or old.identity in moves:
                 continue
             if old.seed not in generation.suite.seeds_of(prompt):
@@ -211,23 +208,6 @@ def _follow_edited_list(generation: Generation, out: Path, wanted: Mapping[str, 
             f"{generation.prompts.file}: {prompts} moved to another line and will be sampled again, since a prompt's "
             f"seed follows its position; to avoid that, add or delete lines only at the end{or_option}"
         )
-
-
-def _model_before_edit(
-    generation: Generation, recorded: Mapping[str, Any], samples: Sequence[Sample]
-) -> Mapping[str, Any]:
-    """Return the identity that today's model had before the file of prompts was edited.
-
-    That is usually today's identity. But a user's Python function has no weights to hash, so its identity includes the
-    checksum of its first sample. If the first prompt was edited, that checksum is taken from the `recorded` identity.
-    This is safe, because a function's reused samples are checked by making some of them again.
-    """
-    identity = generation.model.identity
-    prompt, seed = generation.samples()[0]
-    has_other_start = bool(samples) and (samples[0].prompt, samples[0].seed) != (prompt.text, seed)
-    if generation.abilities.is_function and has_other_start:
-        return {**identity, "first_sample": recorded.get("first_sample")}
-    return identity
 
 
 def _move_samples(out: Path, listed: Mapping[str, Sample], moves: Mapping[str, Sample]) -> None:

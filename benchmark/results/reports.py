@@ -26,11 +26,12 @@ from .schema import STALE, load
 #: A line at the end of a joint report.md, which links to the report in a result's folder.
 LINK = re.compile(r"^- \[.*\]\((\S+)/report\.md\)$", re.MULTILINE)
 TABLE_CSV, TABLE_TEX = TABLES = "table.csv", "table.tex"
+JOINT_REPORT = "report.md", "report.html", *TABLES
 
 
 def delete_reports(out: Path) -> None:
     """Delete report.md, report.html and the tables beside them, if pdmd wrote them."""
-    for name in "report.md", "report.html", *TABLES, *RENAMED_TABLES:
+    for name in *JOINT_REPORT, *RENAMED_TABLES:
         remove_output(out / name)
 
 

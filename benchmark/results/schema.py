@@ -39,7 +39,7 @@ SCHEMA_VERSION = 1
 NOT_AVERAGED = "not averaged"
 #: Another such key. It marks a file that is no sample at all, or the entry "prompts" for the prompts without a sample.
 LEFT_OUT = "left out"
-STALE = "stale.txt"  # the file beside a result that a later benchmark failed to replace (stale.py)
+STALE = "stale.txt"  # the file beside a result that a later benchmark has not yet replaced (stale.py)
 STOPPED = "stopped"  # the key in the provenance that says why --until-decided has stopped the model
 HOW_TO_COMPLETE = "repeat its benchmark without --until-decided"
 #: A missing metric normally comes with the command that would measure it. These texts stand there if no command would

@@ -347,7 +347,7 @@ def prepare(generation: Generation, out: Path, progress: Update = no_progress, s
     if model.first_frames:
         raise UserError(f"model {model.name} needs first frames itself; use a text-to-image or text-to-video model")
     one_image_each = replace(generation.suite, frames=1, seeds=generation.suite.seeds[:1], seed_stride=0)
-    frame_generation = replace(generation, suite=one_image_each, prompts=descriptions, model=model)
+    frame_generation = replace(generation, suite=one_image_each, prompts=descriptions, model=model, is_reference=True)
     with lock_folder(out) if shard.rank == 0 else nullcontext():
         return generate(frame_generation, out, progress, shard)
 

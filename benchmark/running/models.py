@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from pdmd.errors import OutOfMemory, UserError, out_of_memory, print_message, warn
@@ -19,7 +20,6 @@ from pdmd.io.console.progress import Update, add_bar
 from ..generating.earlier import earlier_result
 from ..generating.generation import Generation
 from ..results.saved import read_saved
-from ..results.stale import working_on
 from ..samples.rounds import Round, ids_in
 from ..samples.sample_folder import SampleFolder, read_media
 from ..samples.speed import Speed
@@ -66,10 +66,7 @@ class Models:
             if not is_in_memory(generation.model):  # it is loaded anew, and has to warm up again
                 timing.is_warm = False
             bar = add_bar(bars, f"{name}: samples{rank_note(request)}")
-            # `working_on` marks any error as a failure of this model. `has_options` exempts the model's refusal of a
-            # command-line option, such as --steps, since that is a mistake in the command.
-            with working_on(name, has_options=True):
-                self.speeds[name] = _generate_model(generation, request, bar, self.warnings_given, timing)
+            self.speeds[name] = _generate_model(generation, request, bar, self.warnings_given, timing)
             self.sampled_up_to[name] = round
 
     def _names_to_sample(self, rounds: Mapping[str, Round | None]) -> list[str]:
@@ -97,14 +94,15 @@ class Models:
         folder = read_media(self.request.out / name, self.request.suite.name)
         return replace(folder, speed=self.speeds[name], inputs=inputs)
 
-    def sampled_seeds(self, name: str) -> list[int]:
-        """Return how many samples of each prompt in a model's stored result still have their files; [] if there is no
-        readable result."""
-        try:
-            saved = read_saved(self.request.out / name)
-            return [sum(saved.file_of(row).is_file() for row in rows) for rows in saved.by_prompt.values()]
-        except UserError:
-            return []
+
+def sampled_seeds(folder: Path) -> list[int]:
+    """Return how many samples of each prompt in a model's stored result still have their files; [] if there is no
+    readable result."""
+    try:
+        saved = read_saved(folder)
+        return [sum(saved.file_of(row).is_file() for row in rows) for rows in saved.by_prompt.values()]
+    except UserError:
+        return []
 
 
 def _generate_model(

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 import numpy as np
@@ -42,7 +43,7 @@ from .first_frames import unused_files, with_first_frames
 from .like_base import check_weights
 from .networks import lasting_failures, load_networks, make_scorer, shares_gpu
 from .request import Request
-from .unloaded import can_unload, give_back_memory, unload
+from .unloaded import can_unload, give_back_memory, has_user_code, unload
 
 if TYPE_CHECKING:
     from pdmd.sample import Model
@@ -64,7 +65,9 @@ def prepare_run(
     generations = []
     for model in request.models:
         prompts = load_prompts(suite, model.domain, request.prompts, request.limit)
-        generations.append(Generation(suite, prompts, model, request.batch_size, request.codec))
+        generation = Generation(suite, prompts, model, request.batch_size, request.codec)
+        is_base = model.name == request.certain_base
+        generations.append(replace(generation, is_reference=is_base, has_user_code=has_user_code(model)))
     if shard.rank == 0:
         check_sizes(request, networks)
         if request.models:

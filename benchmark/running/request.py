@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
-from itertools import cycle
+from itertools import cycle, product
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -27,11 +27,12 @@ from ..features import weights
 from ..features.dis import flow_named
 from ..features.estimators import RAFT
 from ..features.without import networks_left_out
+from ..generating.earlier import RESULT_FILES
 from ..generating.generation import BATCH_SIZE
 from ..generating.shard import ALONE, Shard
 from ..results import provenance, schema
+from ..results.reports import JOINT_REPORT
 from ..results.saved import SavedResult, read_saved
-from ..results.stale import working_on
 from ..samples.folder import Folder, read_folders
 from ..samples.matching.name_pattern import parse_pattern
 from ..samples.matching.prompts import how_matched, match
@@ -84,8 +85,9 @@ class Request:
     same_seed: bool = False  # whether the table of all results gets PSNR, SSIM and LPIPS to the base
     stored_base: Path | None = None  # in place of `base`: the result.json of a base outside `out`, such as a baseline
     gates: Path | None = None  # a file of gates for the verdicts; None: the suite's default gates
-    until_decided: bool = False  # whether each model stops once it has passed or failed against the base
+    until_decided: bool = False  # whether each model stops once it has failed against the base
     metrics: Sequence[Any] = ()  # the user's own: FILE.py:NAME, functions or MetricSpecs; they are loaded here
+    is_default_base: bool = False  # whether pdmd has set `base` to the `default_base`, as --until-decided needs
     # Why `flow` is set, for reports: the user gave the "option", or the stored "base" was measured by that DIS.
     flow_chooser: str = "option"
     prefers_earlier_batch_size: bool = False  # whether a model with existing samples keeps their batch size
@@ -103,6 +105,7 @@ class Request:
         self._check_settings()
         self._check_inputs()
         self._check_result_folders()
+        self._check_inputs_stay()
 
     def _check_settings(self) -> None:
         """Raise UserError for a setting whose value is unknown or out of range."""
@@ -150,6 +153,15 @@ class Request:
             if _is_taken(self.out / name, media_by_name.get(name)):
                 raise UserError(f"{self.out / name} holds the result of another folder; give another --out")
 
+    def _check_inputs_stay(self) -> None:
+        """Raise UserError if the run would write a result or a report in the place of its prompts or its gates."""
+        places = [folder / file for folder, file in product(self.result_folders, RESULT_FILES)]
+        if len(self.names) > 1 or (self.names and self.base_file):
+            places += [self.out / file for file in JOINT_REPORT]
+        for option, file in ("--prompts", self.prompts), ("--gates", self.gates):
+            if file and any(file.resolve() == place.resolve() for place in places):
+                raise UserError(f"{option} {file}: the benchmark writes a file there; rename it, or give another --out")
+
     @cached_property
     def media_names(self) -> list[str]:
         """The subfolders of `out` for the media."""
@@ -159,6 +171,10 @@ class Request:
     def names(self) -> list[str]:
         """The subfolders of `out`: the models', then those of the media."""
         return [model.name for model in self.models] + self.media_names
+
+    @property
+    def result_folders(self) -> list[Path]:
+        return [self.out / name for name in self.names]
 
     @property
     def base_file(self) -> Path | None:
@@ -182,6 +198,25 @@ class Request:
                 if model.identity.get("kind") == "teacher" and not model.identity.get("untrained"):
                     return model.name
         return first.name
+
+    @property
+    def certain_base(self) -> str | None:
+        """The name of the base, if that is known before the work. It is None without a base in `out`, and if only the
+        results will show which of several models is a student's teacher (judging/base.py)."""
+        if self.base_file:
+            return self.base
+        if len(self.names) < 2:
+            return None
+        distilled = [model for model in self.models if not model.identity.get("untrained")]
+        has_student = any(model.identity.get("kind") == "student" for model in distilled)
+        teachers = [model.name for model in distilled if model.identity.get("kind") == "teacher"]
+        has_rival = has_student and any(name != self.default_base for name in teachers)
+        return None if has_rival else self.default_base
+
+    @property
+    def guesses_base(self) -> bool:
+        """Whether the user has left the choice of the base to pdmd."""
+        return self.base_file is None or self.is_default_base
 
     @property
     def dis(self) -> str | None:
@@ -222,8 +257,7 @@ class Request:
         others = [folders[path] for path in self.media]
         matched = []
         for path, pattern in zip(self.media, cycle(patterns)):  # a single pattern serves all folders
-            with working_on(path):
-                media = match(folders[path], self.suite, self.prompts, self.limit, self.domain, alone, others, pattern)
+            media = match(folders[path], self.suite, self.prompts, self.limit, self.domain, alone, others, pattern)
             matched.append(media)
         return matched
 

@@ -33,17 +33,17 @@ from pdmd.io.files import lock_folder
 from pdmd.io.modes import ordinary_modes
 
 from ..features.optional import failures_in
-from ..generating.earlier import make_room_for_result
+from ..generating.earlier import earlier_result, make_room_for_result, record_in
 from ..judging.gate_files import Gates
 from ..results.schema import Result
-from ..results.stale import working_on
+from ..results.stale import mark_stale
 from ..samples.rounds import Round
 from ..samples.sample_folder import SampleFolder
 from ..scoring.for_comparisons import with_inputs
 from ..scoring.raft_time import flops_of_folder, raft_time
 from ..scoring.scorer import Scorer
 from .like_base import check_without, with_chosen_flow, with_weights_of_base
-from .models import Models, log_above_bars, rank_note
+from .models import Models, log_above_bars, rank_note, sampled_seeds
 from .networks import (
     has_free_room,
     lasting_failures,
@@ -86,8 +86,10 @@ def started(request: Request, matched: Sequence[SampleFolder], gates: Gates | No
         if request.shard.rank == 0:
             for name in locked_names:
                 locks.enter_context(lock_folder(request.out / name))
-            for name in request.names:
-                make_room_for_result(request.out / name)  # sets aside a baseline or a user's files
+            for folder in request.result_folders:
+                make_room_for_result(folder)  # sets aside a baseline or a user's files
+                if folder.name in locked_names and (earlier_result(folder) or record_in(folder)):
+                    mark_stale(folder)
         yield Session(request, gates, models, folders, networks, locked_names)
 
 
@@ -169,8 +171,7 @@ class Session:
         request, shard = self.request, self.request.shard
         needs_lock = shard.rank == 0 and folder.name not in self.locked_names
         lock = lock_folder(request.out / folder.name, log) if needs_lock else nullcontext()
-        blamed_for_errors = folder.name if folder.name in self.models.generations else folder.path
-        with lock, working_on(blamed_for_errors), during("measuring"), ordinary_modes():
+        with lock, during("measuring"), ordinary_modes():
             scorer = make_scorer(request, self.networks, folder.domain)
             if shard.count > 1:
                 scorer = score_on_all_ranks(folder, scorer, shard, bar)
@@ -268,7 +269,7 @@ class Session:
             if round is None or not round.is_early:
                 continue
             is_first_of_student = name != self.request.base and name not in self.results
-            if is_first_of_student and sum(map(bool, self.models.sampled_seeds(name))) >= round.planned:
+            if is_first_of_student and sum(map(bool, sampled_seeds(self.request.out / name))) >= round.planned:
                 replaced = f"has a result of all {round.planned} prompts, which the rounds replace"
-                advice = "to get it back without sampling, repeat the command without --until-decided"
+                advice = "to get it back, repeat the command without --until-decided"
                 note(f"{self.request.out / name} {replaced}; {advice}")

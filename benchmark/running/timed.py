@@ -95,7 +95,7 @@ def generate_and_time(
     # A later round adds its batches to the same stopwatch. The times of single samples stay those of the first round.
     with timing(model, rounds.stopwatch) as stopwatch:
         batches_before = len(stopwatch.batches)
-        generate(generation, out, progress, shard, continues=True, is_warm=rounds.is_warm)
+        generate(generation, out, progress, shard, is_warm=rounds.is_warm)
     has_new_batches = len(stopwatch.batches) > batches_before
     if has_new_batches:
         rounds.speed = replace(

@@ -67,6 +67,7 @@ class Memory:
                 identity=model.identity,
                 sampling=getattr(model, "sampling", ""),
                 size=getattr(model, "size", (0, 0)),
+                network_calls=getattr(model, "network_calls", None),
                 one_at_a_time=takes_no_batches(model),
                 memory=self,
                 group=group,
@@ -99,6 +100,7 @@ class LazyModel:
 
     sampling       how it is sampled, in words
     size           the height and width of its samples, with 0 where they are not known
+    network_calls  the NFE of one sample; None if that is not known before it samples
     one_at_a_time  whether it takes no batches
     """
 
@@ -110,6 +112,7 @@ class LazyModel:
     identity: dict[str, Any]
     sampling: str
     size: tuple[int, int]
+    network_calls: int | None
     one_at_a_time: bool
     memory: Memory = field(repr=False)
     group: Group = field(repr=False)
@@ -135,6 +138,11 @@ def is_in_memory(model: Model) -> bool:
 def can_unload(model: Model) -> bool:
     """Return whether a model can be loaded again without running a user's code, which may not expect a second run."""
     return isinstance(model, LazyModel) and not model.group.runs_user_code
+
+
+def has_user_code(model: Model) -> bool:
+    """Return whether a command's model is a user's function, module or loaded object."""
+    return isinstance(model, LazyModel) and model.group.runs_user_code
 
 
 def unload(models: Sequence[Model]) -> None:

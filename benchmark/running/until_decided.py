@@ -18,8 +18,11 @@ from dataclasses import replace
 
 from pdmd.errors import UserError
 from pdmd.io.console.terminal import log
+from pdmd.io.files import identity_without_path
 from pdmd.io.modes import ordinary_modes
+from pdmd.io.records import differences
 
+from ..generating.earlier import earlier_result
 from ..judge import TOO_EARLY, judge, judge_all
 from ..judging.align.measure_again import NetworkOptions
 from ..judging.align.values import align
@@ -30,9 +33,11 @@ from ..render.wording.causes import check_title
 from ..render.wording.headline import headline_of
 from ..render.wording.numbers import with_and
 from ..report import write_report
+from ..results.provenance import without_folders
 from ..results.schema import STOPPED, Result, is_undistilled, save
 from ..samples.rounds import SEED_ROUNDS, Round, is_large_motion_suite, rounds_of
 from ..suites import Suite, load_prompts
+from .models import sampled_seeds
 from .request import Request
 from .session import Session, Work
 
@@ -88,18 +93,37 @@ def planned_rounds(request: Request) -> list[Round]:
     return rounds_of(prompt_count) if request.until_decided else []
 
 
-def with_seeds_of_base(request: Request) -> Request:
+def with_stored_seeds(request: Request) -> Request:
     """Return the request with as many seeds as its stored base has, since a student that lacks seeds cannot pass.
 
-    The request stays as it is if --seeds has fixed the number, or if its rounds add the seeds as they are needed.
+    A model that is measured alone keeps the seeds of its earlier result, since it may be the base of other results. The
+    request stays as it is if --seeds has fixed the number, or if its rounds add the seeds as they are needed.
     """
-    base = request.read_stored_base()
-    if base is None or not request.models or request.suite.has_chosen_seeds:
+    if not request.models or request.suite.has_chosen_seeds:
         return request
-    seeds = len(base.result.made.suite.seeds)
+    if base := request.read_stored_base():
+        seeds = len(base.result.made.suite.seeds)
+    else:
+        seeds = _seeds_with_samples(request) if len(request.names) == 1 else 0
+    seeds = request.shard.gather(seeds)[0]  # all ranks read the earlier result before rank 0 can move it
     if seeds <= len(largest_suite(request).seeds):
         return request
     return replace(request, suite=request.suite.with_seeds(seeds))
+
+
+def _seeds_with_samples(request: Request) -> int:
+    """Return how many samples of each prompt the only model's earlier result still has. It is 0 if that result is of
+    other weights, settings or prompts."""
+    [model] = request.models
+    earlier = earlier_result(request.out / model.name)
+    prompts = load_prompts(request.suite, model.domain, request.prompts, request.limit)
+    if earlier is None or earlier.made.prompts.sha256 != prompts.sha256:
+        return 0
+    # A function's identity lacks the checksum of its first sample until it has made that sample.
+    known = {key: value for key, value in identity_without_path(model.identity).items() if value is not None}
+    if differences(earlier.made.model.stored, without_folders(known), known):
+        return 0
+    return min(sampled_seeds(request.out / model.name), default=0)
 
 
 def largest_suite(request: Request) -> Suite:
@@ -131,7 +155,7 @@ def _first_round_of_base(session: Session, name: str, rounds: Sequence[Round]) -
     with session.progress_bars() as bars:
         # Generating sets aside any samples that another model has left in the base's folder, so they are not counted.
         session.generate(Work({name: rounds[0]}), bars)
-    seed_counts = request.shard.gather(session.models.sampled_seeds(name))[0]
+    seed_counts = request.shard.gather(sampled_seeds(request.out / name))[0]
     for round in reversed(rounds):
         seeds = round.seeds or len(request.suite.seeds)
         if sum(count >= seeds for count in seed_counts) >= round.prompts:

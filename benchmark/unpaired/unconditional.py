@@ -37,7 +37,6 @@ from pdmd.train.students.training_teacher import training_teacher
 
 from ..features.dino import Dinov2
 from ..metrics.sets.jackknife import SMOOTH, pseudo_values
-from ..results.stale import working_on
 from ..samples.speed import SPEED, Speed, speedup
 from ..suites import EULER, PREDICTOR_CORRECTOR, UNCONDITIONAL
 from .images import ImageSet, generated, generated_and_timed, sampler_record
@@ -77,8 +76,7 @@ def bench(
     """
     # Load the teacher, and sample all sets.
     source = teacher_among(sources)
-    with working_on(source.name, has_options=steps is not None):
-        teacher = load_source(source.with_options(steps=steps), compute)
+    teacher = load_source(source.with_options(steps=steps), compute)
     assert isinstance(teacher, Guided)  # a `Guided` is a sampler: the teacher's network with a solver and its steps
     samplers = samplers_of(teacher, converged=steps is None)
     models = _by_name([other for other in sources if other is not source])
@@ -221,8 +219,7 @@ def _sample_sets(
     teacher_sets = {}
     with progress_bars(quiet) as bars:
         for name, source in models.items():
-            with working_on(source.name):
-                model = load_source(source, compute=teacher.compute)
+            model = load_source(source, compute=teacher.compute)
             assert isinstance(model, Sampler)
             identities[name] = identity_without_path(model.identity) | pin_record(model.pin)
             image_set, speeds[name] = generated_and_timed(model, name, seeds, encoder, batch_size, add_bar(bars, name))

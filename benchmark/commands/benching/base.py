@@ -29,6 +29,7 @@ from ...generating.generation import Generation
 from ...judging.align.availability import option_for
 from ...judging.align.comparable import check_planned
 from ...judging.gate_files import default_gates, extended, read_gates, required_metrics
+from ...judging.guessed_base import Pace, check_guessed_base
 from ...metrics.table import parse_name
 from ...render.wording.more_samples import BENCH_COMMAND
 from ...results.saved import SavedResult, is_result, locate, read_saved
@@ -60,9 +61,11 @@ def with_base(request: Request, model_names: Mapping[Path, str], is_dry_run: boo
     if request.base is not None:
         request = _with_named_base(request, request.base, model_names)
     elif request.until_decided:
-        request = replace(request, base=request.default_base)
+        request = replace(request, base=request.default_base, is_default_base=True)
     if request.until_decided:
         _check_has_students(request)
+    if request.guesses_base and request.certain_base:
+        _check_guess(request)
     if request.names == [request.base]:
         raise UserError(
             f"--base {request.base} is the only result that this command makes, so nothing would be judged; add a "
@@ -86,6 +89,14 @@ def with_base(request: Request, model_names: Mapping[Path, str], is_dry_run: boo
     if earlier_file and not is_dry_run:  # this needs the code of each --metric, which a dry run does not load
         _check_user_metrics(earlier_file, request)
     return request
+
+
+def _check_guess(request: Request) -> None:
+    """Raise UserError if the base that pdmd has chosen looks like the faster model."""
+    paces = {name: Pace(name) for name in request.media_names}
+    paces |= {model.name: Pace.of_model(model) for model in request.models}
+    base = paces.pop(str(request.certain_base))
+    check_guessed_base(base, list(paces.values()))
 
 
 def _check_user_metrics(base_file: Path, request: Request) -> None:

@@ -146,16 +146,12 @@ def check_models_exist(options: Options, in_memory: Sequence[str] = ()) -> None:
     """
     from pdmd.teachers.sources.name_checks import check_sampled
 
-    from ...results.stale import working_on
-
     for folder in options.media or ():
-        with working_on(folder):
-            if not folder.is_dir():
-                problem = "it is a file; give a folder" if folder.is_file() else "there is no such folder"
-                hint = nearest(folder.name, [path.name for path in folder.parent.glob("[!.]*") if path.is_dir()])
-                message = f"--media {folder}: {problem}"
-                raise UserError(f"{message}; {hint}" if hint else message)
+        if not folder.is_dir():
+            problem = "it is a file; give a folder" if folder.is_file() else "there is no such folder"
+            hint = nearest(folder.name, [path.name for path in folder.parent.glob("[!.]*") if path.is_dir()])
+            message = f"--media {folder}: {problem}"
+            raise UserError(f"{message}; {hint}" if hint else message)
     for name in options.model or ():
         if name not in in_memory:
-            with working_on(name):
-                check_sampled(name)
+            check_sampled(name)

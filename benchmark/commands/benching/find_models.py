@@ -41,12 +41,9 @@ def find_models(
     from pdmd.train.run_names import warn_of_newer_runs
     from pdmd.train.students.trained import check_is_used
 
-    from ...results.stale import working_on
-
     sources = []
     for name in options.model or []:
-        with working_on(name, has_options=own_teacher is not None or moved_teacher is not None):
-            sources.append(call.in_memory.get(name) or _find_model(name, options, own_teacher, moved_teacher))
+        sources.append(call.in_memory.get(name) or _find_model(name, options, own_teacher, moved_teacher))
     check_is_used(moved_teacher, sources)
     warn_of_newer_runs(name for name in options.model or [] if name not in call.in_memory)
     if own_teacher and not any(source.module is own_teacher.module for source in sources):

@@ -45,7 +45,6 @@ from pdmd.train.students.base_model import base_of
 from pdmd.train.students.training_teacher import run_of, training_teacher
 
 from ...generating.earlier import TEACHER_SUFFIX
-from ...results.stale import working_on
 from ...running.unloaded import Group, LazyModel, Memory
 
 if TYPE_CHECKING:
@@ -151,13 +150,6 @@ class SamplingOptions:
     in_place: Sequence[FlowModel] = ()
     is_from_python: bool = False
     dry_run: bool = False
-
-    @property
-    def changes_sampling(self) -> bool:
-        """Return whether any option is set that a model may refuse."""
-        values = self.guidance, self.negative_prompt, self.scheduler, self.height, self.width
-        collections = self.steps, self.lora, self.strengths, self.spacing
-        return any(collections) or any(value is not None for value in values)
 
     def compute_of(self, source: ModelSource) -> Compute:
         """Return the device and the precision for a model. A module and its students run in the module's precision by
@@ -450,17 +442,14 @@ def _load_row_once(
     A row has several models if it is a sweep. The first model is loaded last, so that it stays in `memory`. The
     `untrained` rows follow the first model.
     """
-    # `working_on` blames any error on this name. With --lora it is the row's name, so that the base is not blamed.
-    name = row.name if overrides.lora and row.name else row.source.name
     runs_user_code = row.source.kind in (FUNCTION, LOADED, MODULE)
     load_row = _plan_without_loading if overrides.dry_run else _load
     variants = _sweep(row)
     models: list[LazyModel] = []
-    with working_on(name, has_options=overrides.changes_sampling or untrained is not None):
-        for variant in reversed(variants):
-            undistilled = untrained if variant is variants[0] else None
-            load = partial(load_row, variant, overrides.compute_of(row.source), undistilled)
-            models = memory.lazy_models_of(Group(load, runs_user_code)) + models
+    for variant in reversed(variants):
+        undistilled = untrained if variant is variants[0] else None
+        load = partial(load_row, variant, overrides.compute_of(row.source), undistilled)
+        models = memory.lazy_models_of(Group(load, runs_user_code)) + models
     return models
 
 

@@ -93,7 +93,6 @@ def bench_mixtures(options: Options, sources: Sequence[ModelSource]) -> Measured
     in the wrong mode, and plot the weights of the modes. The returned numbers are keyed by model name."""
     from pdmd.sample import load_model, load_source, modes
 
-    from ...results.stale import working_on
     from ...unpaired.points import measure_points
     from ...unpaired.saving import result_folders, save
 
@@ -104,8 +103,7 @@ def bench_mixtures(options: Options, sources: Sequence[ModelSource]) -> Measured
     steps = None if options.with_teacher else options.last_steps
     models = []
     for source in sources:
-        with working_on(source.name, has_options=steps is not None):
-            models.append(load_source(source.with_options(steps=steps)))
+        models.append(load_source(source.with_options(steps=steps)))
     if options.with_teacher and "mixture" not in names:
         models.append(load_model("mixture", options.last_steps))
 

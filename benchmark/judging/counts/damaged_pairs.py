@@ -55,7 +55,7 @@ def check_damage(results: AlignedResults, gates: Gates) -> DamageFindings:
     student = results.student_samples
     if not student.rows or results.same_files or not results.base.result.has_prompts:
         return DamageFindings()
-    is_large = np.median(np.minimum(student.column("height"), student.column("width"))) >= MIN_SIDE_PIXELS
+    is_large = float(np.median(np.minimum(student.column("height"), student.column("width")))) >= MIN_SIDE_PIXELS
     with results.signature_readers() as (read_base, read_student):
         stored = StoredSignatures(results, read_base, read_student)
         findings = _check_partners(stored, gates, is_large)
