@@ -28,6 +28,7 @@ from pdmd.teachers.sources.sampling import LEVELS, uses_guidance
 
 from ....generating.earlier import MANIFESTS, folders_with_samples, listed, record_in, way_back
 from ....generating.generation import Generation
+from ....generating.reuse import has_todays_libraries
 from ....running.batch_size import fits
 from ....running.first_frames import named_files, with_first_frames
 from ....running.request import Request
@@ -57,6 +58,8 @@ def existing_samples(generation: Generation, model: PlannedModel, request: Reque
     for folder in folders:
         record = record_in(folder)
         if record is None or _other_settings(record, model) or _has_shifted_levels(record, model):
+            continue
+        if model.name != request.certain_base and not has_todays_libraries(folder):
             continue
         # The settings agree. Find the samples that a model with the recorded identity would reuse, and then check
         # their size and the weights. The record's name, domain and PIN, a commit on the hub, are not in an identity.
