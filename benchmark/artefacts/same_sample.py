@@ -70,6 +70,9 @@ MAX_REGION_TONE, MAX_REGION_DETAIL = 1.4, 1.1  # drift reaches 1.0 and 0.65, and
 #: The wider limit for a region that differs in less than half of a clip (`_region_check`). A limb that moves
 #: differently reaches an excess of 1.8.
 BRIEF_REGION = 2.2
+#: That limit is only for a clip whose median frame has drifted by more than this distance from the reference's, in grey
+#: levels summed over the channels. The one harmless pair that needs the limit has 11.
+MIN_DRIFT = 2.0
 # 4. Time. A frame's "step" is its mean difference from the frame before it. Its "distance" is its mean difference from
 # the reference's frame.
 STEP_FLOOR = 0.15  # grey levels between two frames that compression alone causes
@@ -318,13 +321,16 @@ def _in_place_checks(differences: Differences) -> Iterator[_Check]:
 def _region_check(differences: Differences, tolerance: float) -> _Check:
     """Check that each region has colours and detail that the reference has nearby (rule 3).
 
-    A region may differ briefly without harm, as when a limb moves differently. So if most frames pass, the others get a
-    wider limit. With a median excess of 0.5, for example, a frame may reach an excess of BRIEF_REGION + 0.5 = 2.7.
+    In a clip that drifts, a region may differ briefly without harm, as when a limb moves differently. So if most frames
+    pass, the others get a wider limit. With a median excess of 0.5, for example, a frame may reach an excess of
+    BRIEF_REGION + 0.5 = 2.7. If most frames are the reference's own, no drift can explain such a region.
     """
     values = differences.by_frame
     excess = np.maximum(values["region_tone"] / MAX_REGION_TONE, values["region_detail"] / MAX_REGION_DETAIL)
     median_excess = median(excess)
-    if median_excess <= tolerance:  # most frames pass
+    has_only_key_frames = len(differences.frames) < differences.length  # too few to rule out drift
+    drifts = has_only_key_frames or median(values["distance"]) > MIN_DRIFT
+    if drifts and median_excess <= tolerance:  # most frames pass
         brief_excess = excess / (BRIEF_REGION + median_excess)
         # The first term is at most the median, so it passes. A frame can thus fail only by its `brief_excess`.
         excess = np.maximum(np.minimum(excess, median_excess), brief_excess)

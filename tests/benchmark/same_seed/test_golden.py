@@ -12,6 +12,7 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import av
+import cv2
 import numpy as np
 import pytest
 from PIL import Image
@@ -21,6 +22,7 @@ from pdmd.errors import UserError
 from pdmd.media import Codec, read_video, write_png, write_video
 from pdmd.media.writing import Encoder, encode_video
 from tests.support.film_clips import film, swapped
+from tests.support.panning_clips import picture
 from tests.support.viewer_students import levels
 
 CLIP = film(3)[:6, :63, :95]  # odd sides, which YUV 4:2:0 cannot hold
@@ -371,3 +373,12 @@ pdmd.{call}
 assert random.getstate() == state
 """
     subprocess.run([sys.executable, "-c", program], check=True)
+
+
+def test_a_square_in_a_few_frames_of_an_otherwise_equal_clip_fails() -> None:
+    """No drift explains it, so it does not get the wider limit of a limb that moves differently."""
+    scene = cv2.resize(picture(0), (480, 480), interpolation=cv2.INTER_CUBIC)
+    reference = np.stack([np.roll(scene, frame, axis=1) for frame in range(9)])
+    new = reference.copy()
+    new[3:6, 100:132, 300:332] = 0.7 * new[3:6, 100:132, 300:332]
+    assert "a region differs" in failure(new, reference)
