@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from ...artefacts.detectors import of_nearly_all
-from ...artefacts.faults import STILL_START, TOTAL_FAILURES, detectors
+from ...artefacts.faults import STILL_START, detectors
 from ...stats import ROUNDING, at_most
 from ..checks import FAILED, PASSED, UNDECIDED, is_worse, worst
 from ..gate_files import Gates
@@ -65,7 +65,7 @@ def _status(names: Sequence[str], count: PairedCounts, all_counts: Mapping[str, 
     the rise is          the status is
     too large, proven    FAILED; in an early round only if it is also proven to be more than is allowed
     too large, unproven  UNDECIDED if it is doubtful or if another round follows, and otherwise PASSED
-    allowed              PASSED; in an early round only if more prompts are unlikely to change that
+    allowed              PASSED
     """
     allowed_rise = max(ALLOWED_RISE, ALLOWED_GROWTH * count.base.mean())
     if count.rise > allowed_rise - ROUNDING:
@@ -74,8 +74,6 @@ def _status(names: Sequence[str], count: PairedCounts, all_counts: Mapping[str, 
             return UNDECIDED if gates.is_early and _p_of_allowed_rise(count) > alpha else FAILED
         if not gates.is_last or _is_doubtful(names, count):
             return UNDECIDED
-    if gates.is_early and _may_rise_too_far(names, count, allowed_rise, 1 - gates.level):
-        return UNDECIDED
     return PASSED
 
 
@@ -120,9 +118,6 @@ def _false_alarm_rate(
     return alpha * (share_of_kind / (1 + len(by_chance)))
 
 
-# A pass or a failure in an early round ends the benchmark, so both need more evidence
-
-
 def _p_of_allowed_rise(count: PairedCounts) -> float:
     """Return the p-value of "the count has risen by no more than is allowed", which an early failure has to reject.
 
@@ -136,16 +131,3 @@ def _p_of_allowed_rise(count: PairedCounts) -> float:
     # Are too few of all affected samples the base's for a growth of only ALLOWED_GROWTH?
     p_of_growth = at_most(in_base, in_base + in_student, n_base / (n_base + (1 + ALLOWED_GROWTH) * n_student))
     return max(p_of_rise, p_of_growth)
-
-
-def _may_rise_too_far(names: Sequence[str], count: PairedCounts, allowed_rise: float, alpha: float) -> bool:
-    """Return whether a count that would pass an early round has a real chance to fail with more prompts.
-
-    It has that chance unless its rise is proven to be less than twice the `allowed_rise`. A new ruined sample
-    always gives it that chance.
-    """
-    if set(names) <= set(TOTAL_FAILURES) and count.worse_prompt_count > 0:  # a new ruined sample
-        return True
-    # A binomial test: if the true share were `too_frequent`, could so few of the student's samples have the artefact?
-    too_frequent = count.base.mean() + 2 * allowed_rise
-    return count.rise > 0 and at_most(int(count.student.sum()), len(count.student), too_frequent) > alpha

@@ -18,12 +18,11 @@ from ..gate_files import Gates
 def decide_majority(is_damaged: np.ndarray, gates: Gates) -> str:
     """Return the status of a fault. `is_damaged`, bool (n,), marks the student's samples that have it."""
     damaged, sound = int(is_damaged.sum()), int((~is_damaged).sum())
-    if gates.is_early:  # a pass or a failure would end the benchmark, so either majority has to be proven
-        p_of_majority = sign_test(max(damaged, sound), min(damaged, sound))
-        if p_of_majority > gates.alpha_share * (1 - gates.level):
-            return UNDECIDED
     if damaged <= sound:
         return PASSED
+    # A failure in an early round ends the benchmark, so the majority has to be proven.
+    if gates.is_early and sign_test(damaged, sound) > gates.alpha_share * (1 - gates.level):
+        return UNDECIDED
     return FAILED if len(is_damaged) >= MIN_SAMPLES else UNDECIDED
 
 

@@ -67,7 +67,7 @@ teacher.fps = sound.fps = slow.fps = copy.fps = 8
 def test_the_rounds_share_one_budget_of_errors(planned_seeds, until_decided, clips) -> None:
     rounds = rounds_of(220, planned_seeds, until_decided)
     assert [round.prompts * round.seeds for round in rounds] == clips
-    assert sum(round.error_share for round in rounds) == pytest.approx(1)
+    assert sum(round.error_share for round in rounds if not round.is_early) == pytest.approx(1)
     assert min(round.error_share for round in rounds) > 0
 
 

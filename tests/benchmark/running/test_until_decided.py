@@ -24,6 +24,8 @@ from pdmd.benchmark.judging.gates import decide
 from pdmd.benchmark.judging.paired_values import PairedValues
 from pdmd.benchmark.render.history.points import histories
 from pdmd.benchmark.results.schema import load
+from pdmd.benchmark.run import run_suite
+from pdmd.benchmark.running.request import Request
 from pdmd.benchmark.samples.rounds import Round, ids_in, rounds_of
 from pdmd.benchmark.suites import DIVERSITY, MOTION, load_prompts
 from pdmd.errors import UserError
@@ -40,11 +42,12 @@ EARLY = for_round(GATES, Round(32, 220))
 @pytest.mark.parametrize(
     ("planned", "sizes"), [(220, [16, 32, 64, 128, 220]), (32, [16, 32]), (21, [16, 21]), (16, [16]), (3, [3])]
 )
-def test_the_rounds_use_the_whole_error_rate_once(planned, sizes) -> None:
+def test_early_rounds_leave_the_last_one_its_whole_error_rate(planned, sizes) -> None:
     rounds = rounds_of(planned)
     assert [round.prompts for round in rounds] == sizes
-    assert sum(round.error_share for round in rounds) == pytest.approx(1)
-    assert [round.may_pass for round in rounds] == [size != 16 or size == planned for size in sizes]
+    *early, last = rounds
+    assert last.error_share == 1
+    assert sum(round.error_share for round in early) <= 0.2  # one point of 5 %
 
 
 @pytest.mark.parametrize(("suite", "batch_size", "slices"), [(MOTION, 8, 4), (MOTION, 1, 32), (DIVERSITY, 8, 32)])
@@ -65,21 +68,19 @@ def test_rounds_take_a_suites_own_prompts_in_order() -> None:
 @pytest.mark.parametrize(
     ("name", "count", "n", "early", "whole"),
     [
-        ("blank", 1, 128, UNDECIDED, PASSED),
-        ("flicker", 1, 32, UNDECIDED, PASSED),
         ("flicker", 1, 128, PASSED, PASSED),
         ("flicker", 9, 128, UNDECIDED, FAILED),
         ("flicker", 16, 32, FAILED, FAILED),
     ],
 )
-def test_an_early_round_decides_a_count_only_if_it_is_sure(name, count, n, early, whole) -> None:
+def test_an_early_round_fails_a_count_only_if_it_is_sure(name, count, n, early, whole) -> None:
     counts = {name: PairedCounts(np.zeros(n, bool), np.arange(n) < count, np.arange(n), np.arange(n))}
     assert (decide_artefacts(EARLY, counts), decide_artefacts(GATES, counts)) == ({name: early}, {name: whole})
 
 
 def test_a_narrow_majority_does_not_end_a_run() -> None:
     statuses = [decide_majority(np.arange(32) < damaged, EARLY) for damaged in (2, 15, 18, 30)]
-    assert statuses == [PASSED, UNDECIDED, UNDECIDED, FAILED]
+    assert statuses == [PASSED, PASSED, UNDECIDED, FAILED]
 
 
 def test_an_undecided_non_inferior_gate_fails_only_in_the_last_round() -> None:
@@ -126,22 +127,29 @@ def baseline(whole) -> Path:
 
 
 @pytest.mark.integration
-def test_an_unchanged_model_passes_after_32_prompts_in_every_format(baseline, tmp_path, cli, capsys) -> None:
-    model, verdict = Renderer(), "passed after 32 of 40 prompts"
-    (result,) = bench(tmp_path, model, base=baseline, reports=True)
-    assert len(model.asked) == 32
+def test_an_unchanged_model_passes_only_after_all_prompts(baseline, tmp_path) -> None:
+    model = Renderer()
+    (result,) = bench(tmp_path, model, base=baseline)
+    assert len(model.asked) == PROMPTS
     assert load(result).provenance["stopped"]["verdict"] == PASSED
+
+
+@pytest.mark.integration
+def test_a_broken_model_fails_after_16_prompts_in_every_format(baseline, tmp_path, cli, capsys) -> None:
+    model, verdict = Ruining("renderer", 1), "FAILED after 16 of 40 prompts"
+    (result,) = bench(tmp_path, model, base=baseline, reports=True)
+    assert len(model.asked) == 16
     files = {"--markdown": "c.md", "--html": "c.html", "--json": "c.json", "--junit": "c.xml"}
-    assert cli("compare", baseline, result, *(word for option in files.items() for word in option)) == 0
+    assert cli("compare", baseline, result, *(word for option in files.items() for word in option)) == 1
     assert verdict in capsys.readouterr().out
     for name in "c.md", "c.html", "c.json", "report.md", "report.html":
         assert verdict in (tmp_path / name).read_text(), name
     for name in "c.xml", "renderer/report.md", "renderer/report.html":
-        assert "after 32 of 40 prompts" in (tmp_path / name).read_text(), name
+        assert "after 16 of 40 prompts" in (tmp_path / name).read_text(), name
 
     with pytest.raises(UserError, match="a baseline needs all"):
         accept(tmp_path / "new", result, "no")
-    with pytest.raises(UserError, match=r"the base .* stopped after 32 of 40"):
+    with pytest.raises(UserError, match=r"the base .* stopped after 16 of 40"):
         pdmd.compare(result, baseline)
     assert len(histories([baseline, result])["motion"]) == 1
     assert "is left out" in capsys.readouterr().err
@@ -149,7 +157,7 @@ def test_an_unchanged_model_passes_after_32_prompts_in_every_format(baseline, tm
 
 
 @pytest.mark.integration
-def test_an_interrupted_run_continues_and_a_whole_run_completes_it(baseline, whole, tmp_path, monkeypatch, capsys):
+def test_an_interrupted_run_continues_and_equals_a_whole_run(baseline, whole, tmp_path, monkeypatch):
     measured, score_clip = [], score.score_clip
     monkeypatch.setenv("PDMD_CACHE", str(tmp_path / "cache"))
     monkeypatch.setattr(score, "score_clip", lambda *args: measured.append(args[3][0].id) or score_clip(*args))
@@ -162,13 +170,18 @@ def test_an_interrupted_run_continues_and_a_whole_run_completes_it(baseline, who
 
     model.fail_after = None
     (result,) = bench(tmp_path, model, base=baseline)
-    assert "passed after 32 of 40 prompts" in str(pdmd.compare(baseline, result))
-    bench(tmp_path, model, until_decided=False)
+    assert "passed after all 40 prompts" in str(pdmd.compare(baseline, result))
     assert len(model.asked) == len(measured) == PROMPTS
+    bench(tmp_path, model, until_decided=False)
     assert checksums(result.parent) == checksums(whole)
     assert load(result).generation == load(whole / "result.json").generation
-    assert "which the rounds replace" not in capsys.readouterr().err
-    bench(tmp_path, model, base=baseline)
+
+
+@pytest.mark.integration
+def test_rounds_say_that_they_replace_a_whole_result(baseline, tmp_path, capsys) -> None:
+    request = Request(MOTION, [Ruining("broken", 1)], tmp_path, limit=PROMPTS, quiet=True, reports=False)
+    run_suite(request)
+    run_suite(replace(request, stored_base=baseline / "result.json", until_decided=True))
     assert "has a result of all 40 prompts, which the rounds replace" in capsys.readouterr().err
 
 
@@ -192,7 +205,7 @@ def test_two_ranks_stop_together(baseline, whole, tmp_path) -> None:
         bench(tmp_path, Renderer(), base=baseline, shard=own_shard())
 
     assert Process(lambda: train_together(2, work)).end() == DONE
-    assert checksums(tmp_path / "renderer") == dict(list(checksums(whole).items())[:32])
+    assert checksums(tmp_path / "renderer") == checksums(whole)
 
 
 @pytest.mark.integration
