@@ -350,9 +350,9 @@ def _accept(baseline: Path, new: Path, reason: str, outputs: Outputs, **options:
     try:
         accepted = accept(baseline, new, reason, allow_undecided=outputs.allow_undecided, **options)
     except NotPassedError as refusal:
-        outputs.write(ComparisonReporter(refusal.comparison, outputs.allow_undecided))
+        outputs.write(ComparisonReporter(refusal.comparison, allow_undecided=False))
         log(str(refusal))
-        exit_unless_passed({str(new): refusal.comparison.verdict}, outputs.allow_undecided, report_only=False)
+        exit_unless_passed({str(new): refusal.comparison.verdict}, allow_undecided=False, report_only=False)
         raise
     if accepted.comparison is not None:
         outputs.write(ComparisonReporter(accepted.comparison, outputs.allow_undecided))

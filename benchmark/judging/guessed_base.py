@@ -63,8 +63,8 @@ def check_guessed_base(base: Pace, others: Sequence[Pace]) -> None:
         evidence = _why_faster(base, other)
         if evidence and not other.is_undistilled:
             raise UserError(
-                f"{base.label} would be the base, but looks like the faster model ({evidence}); add --base "
-                f"{shlex.quote(other.label)}, or --base {shlex.quote(base.label)} if you mean that"
+                f"the base {base.label} looks like the faster model ({evidence}); keep it with --base "
+                f"{shlex.quote(base.label)}, or else add --base {shlex.quote(other.label)}"
             )
 
 

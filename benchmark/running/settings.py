@@ -97,7 +97,7 @@ _SETTINGS_BY_CONVERTER: dict[Callable[[str, Any], Any], str] = {
     as_name: "base",
     as_path: "first_frames html json junit markdown out prompts stored_base",
     as_flag: "as_sets clips downscale dry_run fetch images lossless media_first most_must_pair needs_pairs quiet "
-    "allow_swapped allow_undecided is_default_base report_only prefers_earlier_batch_size reports same_seed "
+    "allow_swapped allow_undecided report_only prefers_earlier_batch_size reports same_seed "
     "until_decided with_teacher with_untrained",
     as_int: "batch_size height limit seeds width",
     as_float: "guidance min_psnr min_ssim shift tolerance",

@@ -22,6 +22,7 @@ from pdmd.teachers.sources.run_layout import CHECKPOINTS, STUDENT
 from ...generating.earlier import earlier_result, record_in
 from ...results.provenance import without_folders
 from ...results.reports import remove_joint_report
+from ...results.saved import read_saved
 from ...results.schema import STALE, media_folder
 from ...results.stale import mark_stale
 from ...samples.record import GenerationRecord
@@ -95,9 +96,19 @@ def _is_named(folder: Path, suite: str, options: Options) -> bool:
     if (result.suite if result else made.suite.name) != suite or made.only_samples or (result and result.is_baseline):
         return False
     if result and (media := media_folder(result, folder / "result.json")):
-        return any(media.resolve() == path.resolve() for path in options.media or ())
+        is_named = any(media.resolve() == path.resolve() for path in options.media or ())
+        return is_named and not _has_its_samples(folder)  # otherwise it holds until the measuring begins
     name = result.model if result else folder.name
     return any(_is_of_model(name, Path(str(made.model.path)), model, options) for model in options.model or ())
+
+
+def _has_its_samples(folder: Path) -> bool:
+    """Return whether all samples of a result still exist, unchanged."""
+    try:
+        saved = read_saved(folder)
+        return all(saved.file_of(row).is_file() for row in saved.items)
+    except UserError:
+        return False
 
 
 def _is_of_model(name: str, recorded_path: Path, model: str, options: Options) -> bool:

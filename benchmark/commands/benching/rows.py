@@ -442,7 +442,8 @@ def _load_row_once(
     A row has several models if it is a sweep. The first model is loaded last, so that it stays in `memory`. The
     `untrained` rows follow the first model.
     """
-    runs_user_code = row.source.kind in (FUNCTION, LOADED, MODULE)
+    is_built_in = "domain" in row.source.settings  # as for the module `pans` and its students
+    runs_user_code = row.source.kind in (FUNCTION, LOADED) or (row.source.kind == MODULE and not is_built_in)
     load_row = _plan_without_loading if overrides.dry_run else _load
     variants = _sweep(row)
     models: list[LazyModel] = []
