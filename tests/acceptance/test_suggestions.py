@@ -43,8 +43,8 @@ def test_ctrl_c_saves_and_says_how_to_resume(cold_terminal, terminal) -> None:
     (resume,) = screens.suggestions(stopped)
 
     sampled = terminal.type(f"pdmd sample {shlex.quote(RUN)}")
-    assert sampled.code == 0, sampled
-    assert "using its newest checkpoint" in sampled.prose
+    assert sampled.code == 2, sampled
+    assert "name a checkpoint" in sampled.prose
 
     resumed = screens.run(terminal, resume)
     assert "resuming after step" in resumed.prose

@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 import numpy as np
 import pytest
 from PIL import Image
 
+from pdmd.io.files import check_place
 from pdmd.io.markers import COMPARISON, SAMPLE, ownership_of
 from pdmd.io.outputs import keeping_earlier, remove_output, write_output
 from pdmd.media import read_video, write_png, write_video
+from tests.support.forks import KILLED, Process
 from tests.support.read_folders import images_in
 
 WRITERS = {
@@ -87,3 +91,11 @@ def test_what_has_moved_aside_is_no_sample(tmp_path) -> None:
         WRITERS[".png"](tmp_path / name, 9)
     (tmp_path / "run/items.csv").touch()
     assert images_in(tmp_path).files == ["cat.png", "earlier/dog.png"]
+
+
+def test_the_check_of_a_place_removes_what_a_killed_check_has_left(tmp_path) -> None:
+    check = partial(check_place, "DIR", tmp_path / "export", folder=True)
+    assert Process(check, fatal=0).end() == KILLED
+    assert list(tmp_path.iterdir())
+    check()
+    assert not list(tmp_path.iterdir())

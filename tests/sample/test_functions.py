@@ -45,16 +45,16 @@ def calls(folder) -> int:
 
 
 @pytest.mark.integration
-def test_its_samples_are_reused_only_while_its_first_sample_stays(mine, bench, tmp_path, capfd):
+def test_it_is_sampled_anew_by_each_benchmark(mine, bench, tmp_path, capfd):
     result = bench("motion", "--model", mine) / "mine-make"
     assert "states no frame rate, so its clips get 16 a second" in capfd.readouterr().err
     assert calls(tmp_path) == 3  # a warm-up, and each sample
     speed = result_of(result)["provenance"]["speed"]
     assert (speed["network_calls"], speed["decoder_seconds"], speed["samples"]) == (None, None, 2)
-    before = {file: file.stat().st_mtime_ns for file in (result / "media").iterdir()}
+    before = list((result / "media").iterdir())
 
     bench("motion", "--model", mine)
-    assert {file: file.stat().st_mtime_ns for file in before} == before
+    assert calls(tmp_path) == 6
     (tmp_path / "weights.txt").write_text("150")
     bench("motion", "--model", mine)
     assert min(np.asarray(read_video(file).frames).min() for file in before) >= 150
@@ -75,7 +75,7 @@ def test_new_weights_that_spare_the_first_samples_renew_all_samples(changed_seed
 
 
 @pytest.mark.integration
-def test_an_edit_in_an_imported_module_renews_its_samples(bench, tmp_path, monkeypatch, capfd):
+def test_an_edit_in_an_imported_module_renews_its_samples(bench, tmp_path, monkeypatch):
     """The edit spares the first sample. Samples of unknown modules are set aside."""
     (tmp_path / "mine.py").write_text("def make(prompt, seed):\n    import my_engine\n    return my_engine.draw(seed)")
     monkeypatch.setattr(sys, "dont_write_bytecode", True)  # Python misses an edit of equal size within a second
@@ -92,8 +92,6 @@ def test_an_edit_in_an_imported_module_renews_its_samples(bench, tmp_path, monke
         last_brightness("100 + seed")
     assert last_brightness("100 + seed + 20 * (seed > 3)") == 124
     assert len(list(tmp_path.glob("**/earlier/*/media/*.png"))) == 5
-    assert last_brightness("100 + seed + 20 * (seed > 3)") == 124
-    assert "reusing 5 samples" in capfd.readouterr().err
     assert last_brightness("100 + seed + 50 * (seed > 3)") == 154
 
 

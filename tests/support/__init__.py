@@ -16,7 +16,7 @@ Metrics' networks    published_networks (random weights), stand_in_network, opti
                      trained_weights
 Services             hub, github_action, trackers, wandb_server
 Devices              simulation/ (GPUs), moves, without_float64
-Failures             interruptions, forks, hostile_inputs, hostile_formats, sandbox
+Failures             interruptions, forks, ci_project, hostile_inputs, hostile_formats, sandbox
 Messages             wording (the phrases that tests may pin), scrambled
 The environment      installation, at_startup/, preloaded, versions, systems, folder_contents
 """

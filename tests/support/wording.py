@@ -119,8 +119,6 @@ TOO_FEW_SEEDS = "from {least}"
 
 # What a benchmark logs
 FILES_MATCHED_BY_ID = "matched by prompt id"
-REUSING_SAMPLES = "reusing {count} samples"
-SAMPLES_CHANGED = "samples that {model} no longer makes"
 
 # Advice on a training
 LAST_GOOD_CHECKPOINT = "the last good checkpoint is {checkpoint}"

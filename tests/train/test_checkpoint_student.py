@@ -77,15 +77,18 @@ def test_commands_take_a_run_that_is_in_use_and_leave_it_untouched(stopped, cli,
     run = Run.reopen(stopped)  # holds the lock, as a run that is going does
     (stopped / "checkpoints/.step-000004.part0").mkdir()
     before = files_of(stopped)
-    assert cli("sample", "run", "--seed=0") == 0
-    assert "using its newest checkpoint, step-000003" in capsys.readouterr().err
+    for refused in ("sample", "run"), ("bench", "--model=run"):  # its second expert may still be the teacher
+        assert cli(*refused) == 2
+        assert "name a checkpoint, such as run/checkpoints/step-000003" in capsys.readouterr().err
+    assert cli("sample", "run/checkpoints/step-000003", "--seed=0") == 0
     assert cli(*MIXTURE, STILL, "--set=generator_steps=2", "--set=start_from=run", "--out=again") == 0
     assert files_of(stopped) == before
     assert (stopped / "checkpoints/.step-000004.part0").exists()
     run.close()
     config = json.loads((tmp_path / "again/config.json").read_text())["config"]
     assert config["start_from"] == "run/checkpoints/step-000003"
-    latents = [load_model(str(folder)).latents([""], [0]) for folder in (stopped, tmp_path / "again")]
+    checkpoint = stopped / "checkpoints/step-000003"
+    latents = [load_model(str(folder)).latents([""], [0]) for folder in (checkpoint, tmp_path / "again")]
     assert torch.allclose(*latents, atol=1e-5)
 
 

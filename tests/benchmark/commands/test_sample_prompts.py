@@ -5,10 +5,12 @@ from __future__ import annotations
 import json
 import re
 from pathlib import Path
+from unittest import mock
 
 import numpy as np
 import pytest
 
+from pdmd.benchmark.generating import writer
 from pdmd.benchmark.samples.manifest import read_manifest
 from pdmd.media import read_video, write_png
 
@@ -112,27 +114,27 @@ def test_the_benchmark_and_a_comparison_name_unused_columns(cli, capfd) -> None:
     assert capfd.readouterr().err.count("'cfg'") == 1
 
 
-EIGHT = [f"a {number}" for number in range(8)]
+EIGHT = [f"a {word} circle" for word in "red green blue white yellow purple small large".split()]
 EDITS = {
     "deleted": EIGHT[:1] + EIGHT[2:],
     "first deleted": EIGHT[1:],
-    "first reworded": ["a bee", *EIGHT[1:]],
-    "inserted": [*EIGHT[:2], "a bee", *EIGHT[2:]],
+    "first reworded": ["a square", *EIGHT[1:]],
+    "inserted": [*EIGHT[:2], "a square", *EIGHT[2:]],
     "repeated": [*EIGHT[:2], EIGHT[5], *EIGHT[2:]],
     "reversed": EIGHT[::-1],
 }
 
 
 @pytest.mark.parametrize("edit", EDITS)
-def test_an_edited_list_keeps_its_samples_and_equals_a_fresh_folder(cli, edit: str) -> None:
-    Path("my.py").write_text(MODELS.replace("default_rng(seed)", "default_rng([seed, *prompt.encode()])"))
-    command = "sample", "my.py:picture", "--prompts=prompts.txt", "--seed=4", "--seed=2"
+@pytest.mark.integration
+def test_an_edited_list_keeps_its_samples_and_equals_a_fresh_folder(cli, edit: str, tiny) -> None:
+    command = "sample", tiny("wan2.1"), "--frames=1", "--steps=1", "--prompts=prompts.txt", "--seed=4", "--seed=2"
     Path("prompts.txt").write_text("\n".join(EIGHT))
     assert cli(*command, "--out=out") == 0
     Path("prompts.txt").write_text("\n".join(EDITS[edit]))
-    Path("calls").unlink()
-    assert cli(*command, "--out=out") == 0
-    assert len(Path("calls").read_text().splitlines()) <= 9  # a warm-up, six checks and one new line
+    with mock.patch.object(writer, "note_finished", wraps=writer.note_finished) as saved:
+        assert cli(*command, "--out=out") == 0
+    assert saved.call_count <= 2  # the seeds of one new line
     assert cli(*command, "--out=fresh") == 0
     assert Path("out/manifest.jsonl").read_text() == Path("fresh/manifest.jsonl").read_text()
     files = [{path.name: path.read_bytes() for path in Path(out, "media").glob("*.png")} for out in ("out", "fresh")]

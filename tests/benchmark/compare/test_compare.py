@@ -581,14 +581,14 @@ def test_two_undecided_students_get_one_command_with_the_most_seeds(tmp_path, mo
     assert advice.startswith("b: sample more seeds")
 
 
-def test_a_first_baseline_that_cannot_be_compared_is_a_note(old, tmp_path) -> None:
+def test_a_first_baseline_that_cannot_be_compared_rules_out_a_pass(old, tmp_path) -> None:
     accept(tmp_path / "base", old, "the first")
     accept(tmp_path / "base", write(tmp_path / "v1", flow(1)), "the second")
     (tmp_path / "base" / "first" / "result.json").write_text("{")
     comparison = compare(tmp_path / "base", old)
-    assert comparison.passed
-    assert any(note.startswith("the first baseline is left out: ") for note in comparison.notes)
-    code, text = run("compare", tmp_path / "base", write(tmp_path / "v2", flow(1)), "--accept", "--reason", "again")
+    assert (comparison.verdict, [check.name for check in comparison.lost_parts]) == ("undecided", ["first baseline"])
+    new = write(tmp_path / "v2", flow(1))
+    code, text = run("compare", tmp_path / "base", new, "--accept", "--reason", "again", "--report-only")
     assert (code, "from now on, small losses add up from the one before" in text) == (0, True)
 
 

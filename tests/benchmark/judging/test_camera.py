@@ -102,7 +102,7 @@ def test_the_subjects_still_fail_if_a_slower_camera_is_allowed(compared) -> None
 def test_slow_motion_under_a_slightly_faster_pan_fails_without_a_doubt(compared) -> None:
     comparison = compared(PAN, replace(PAN, pan=0.035, speed=0.5))
     assert comparison.failed == [SUBJECTS]
-    assert "although over the whole frame it keeps" in str(headline_of(comparison))
+    assert "of the motion" not in str(headline_of(comparison))
     assert not doubts(comparison)
     assert next_step(comparison).startswith("the ")
 
@@ -112,8 +112,7 @@ def test_a_probable_loss_is_the_subjects_and_not_the_cameras(compared) -> None:
     loss = -compared(PAN, student).compared[SUBJECTS].change
     comparison = compared(PAN, student, f'extends = "default"\n[gate.{SUBJECTS}]\nmargin = {loss - 1e-4}')
     headline = str(headline_of(comparison))
-    assert headline.startswith("undecided: over the whole frame it keeps")
-    assert f"but it probably lost {100 * loss:.0f} % of the subjects' motion" in headline
+    assert headline.startswith(f"undecided: it probably lost {100 * loss:.0f} % of the subjects' motion")
 
 
 @pytest.mark.parametrize(
@@ -174,3 +173,13 @@ def test_the_page_tints_the_clips_that_it_shows_for_their_subjects(compared, tmp
     opening = opening_of(page(report, tmp_path))
     assert opening.count('class="strip"') == 2
     assert ABOUT_THE_TINT in opening
+
+
+@pytest.mark.parametrize("blur", [0, 2])
+def test_no_headline_says_that_motion_is_kept_if_a_pan_hides_slow_subjects(blur: float, compared) -> None:
+    comparison = compared(Shot(), Shot(speed=0.5, pan=0.01, blur=blur))
+    assert comparison.compared[FLOW].judged.change > 0
+    assert not comparison.passed
+    assert row_of(comparison, "subject").is_key
+    assert "subjects' motion" in str(headline_of(comparison))
+    assert "of the motion" not in str(headline_of(comparison))

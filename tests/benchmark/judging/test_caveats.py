@@ -15,7 +15,6 @@ import pytest
 
 import pdmd
 from pdmd.benchmark.artefacts.faults import FAULTS
-from pdmd.benchmark.judge import TOO_EARLY
 from pdmd.benchmark.judging.comparison import Comparison
 from pdmd.benchmark.judging.thumbnails import NEEDS_NETWORK
 from pdmd.benchmark.metrics.common.spec import MetricSpec, bounded
@@ -122,12 +121,13 @@ def test_seeds_that_differ_in_a_small_thing_can_collapse_with_little_change() ->
     assert NEEDS_NETWORK in compare().checks
 
 
-def test_a_missing_network_asks_for_no_further_round() -> None:
+def test_a_missing_network_asks_for_more_prompts_but_not_for_more_seeds() -> None:
     swap_seeds("student")
     comparison = compare()
     with mock.patch.object(Result, "round", Round(16, 21)):
+        assert comparison.is_unfinished  # the other prompts may fail it
+    with mock.patch.object(Result, "round", Round(21, 21, seeds=1, planned_seeds=4)):
         assert not comparison.is_unfinished
-        assert replace(comparison, checks=(*comparison.checks, TOO_EARLY)).is_unfinished
 
 
 def test_further_seeds_of_the_student_are_no_reason_to_doubt() -> None:
@@ -205,7 +205,9 @@ def test_embeddings_that_the_base_lacks_are_waived_unless_it_has_lost_them() -> 
     content = json.loads(file.read_text())
     content["provenance"]["content"] = {"name": "dinov2"}
     file.write_text(json.dumps(content))
-    assert embeddings.DINOV2 in only_caveat(compare(*RESULTS))
+    comparison = compare(*RESULTS)
+    assert not comparison.passed
+    assert [embeddings.DINOV2 in check.text for check in comparison.lost_parts] == [True]
 
 
 def test_a_failed_benchmark_marks_its_earlier_result_until_it_succeeds(cli) -> None:

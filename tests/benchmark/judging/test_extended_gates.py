@@ -16,6 +16,7 @@ from pdmd.benchmark.judging.gate_files import (
     Gates,
     default_gates,
     extended,
+    for_small_frames,
     parse_gates,
     required_metrics,
 )
@@ -195,3 +196,10 @@ def test_a_new_secondary_metric_has_to_name_the_gate_that_it_backs_up() -> None:
     secondary = {name for name, metric in BUILT_IN.items() if metric.secondary}
     assert secondary - independent == {name.removesuffix(DIS) for name in BACKS_UP}
     assert all(spec(name).scale == spec(main).scale == "ratio" for name, main in BACKS_UP.items())
+
+
+@pytest.mark.parametrize(("margin", "in_small_frames"), [(0.03, 0.03), (0.3, 0.15)])
+def test_a_copy_of_a_default_file_is_never_laxer_than_its_edited_margin(margin: float, in_small_frames: float) -> None:
+    copy = DEFAULT_FILES.joinpath("motion.toml").read_text().replace("margin = 0.35", f"margin = {margin}")
+    gates = for_small_frames(extended(parse_gates(copy, "mine.toml"), "motion", ["sharpness"]))
+    assert [gate.margin for gate in gates.gates if gate.metric == "sharpness"] == [in_small_frames]

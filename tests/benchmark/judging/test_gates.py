@@ -229,3 +229,16 @@ def test_content_is_not_held_to_a_base_that_was_compared_with_itself(one_sample:
     gates = Gates("test", (Gate("content", 0.15), Gate("lpips", 0.05)))
     outcome, _ = decide(gates, paired | {"lpips": pair("lpips", 0)}, {})
     assert (outcome.status, outcome.counts) == (UNDECIDED, counts)
+
+
+@pytest.mark.parametrize(("kept", "counts"), [(0.85, False), (0.6, True)])
+def test_a_secondary_gate_counts_if_its_estimate_is_beyond_the_margin(kept: float, counts: bool) -> None:
+    """The prompts scatter so much that the interval includes zero either way."""
+    flow, scatter = np.linspace(1, 3, 8), np.resize([0.25, 4], 8)
+    paired = {
+        "optical_flow": PairedValues("optical_flow", "higher", flow, flow),
+        "subject_motion": PairedValues("subject_motion", "higher", flow, kept * scatter * flow),
+    }
+    _, outcome = decide(Gates("test", (Gate("optical_flow", 0.2), Gate("subject_motion", 0.25))), paired, {})
+    assert outcome.bound < 0
+    assert (outcome.status, outcome.counts) == (UNDECIDED, counts)

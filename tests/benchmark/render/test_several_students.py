@@ -175,13 +175,11 @@ def test_a_speed_of_an_earlier_version_is_read() -> None:
 
 
 @pytest.mark.integration
-def test_a_base_that_looks_faster_is_kept_with_a_warning_that_can_be_followed(tmp_path, cli, refused, capfd) -> None:
+def test_a_base_that_looks_faster_is_refused_with_advice_that_can_be_followed(tmp_path, cli, refused, capfd) -> None:
     """A fast model that is named first reverses every verdict."""
     result(tmp_path / "fast", 4, 0.5, kind="teacher")
     result(tmp_path / "slow", 80, kind="teacher")
-    assert cli("report", "fast", "slow") == 0
-    out, err = capfd.readouterr()
-    assert out.startswith("motion: slow against fast: passed")
+    err = refused("report", "fast", "slow")
     assert says(err, wording.FAST_BASE, base="fast", nfe=4, other_nfe=80)
     for base in err.split()[-2:], ["--base", "./slow/"], ["--base", "slow/result.json"]:
         assert cli("report", "fast", "slow", *base) == 0

@@ -1,0 +1,252 @@
+"""Single cases of the rule that a pass is about the model as it is now. test_green_jobs.py tests the whole kind."""
+
+from __future__ import annotations
+
+import json
+import shutil
+import sys
+import time
+from dataclasses import replace
+from pathlib import Path
+
+import numpy as np
+import pytest
+
+import pdmd
+from pdmd.benchmark.generating import reuse, writer
+from pdmd.benchmark.render.formats.markdown_text import escape
+from pdmd.benchmark.results.saved import read_saved
+from pdmd.errors import Stopped, UserError
+from tests.support.ci_project import BUILT_IN, FUNCTION, KILLED, Checkout, Job, import_what_jobs_need, run
+from tests.support.moving_squares import NAMES, clips
+from tests.support.panning_clips import pan
+
+pytestmark = pytest.mark.integration
+
+PROMPTS = ["a", "b", "c", "d"]
+ACCEPT = "--accept", "--reason=release"
+
+
+@pytest.fixture(scope="module")
+def released(tmp_path_factory) -> Path:
+    import_what_jobs_need(tmp_path_factory.mktemp("imports"))
+    folder = tmp_path_factory.mktemp("released")
+    assert run(Job(compare=ACCEPT), Checkout(), folder) == [0, 0]
+    return folder
+
+
+@pytest.fixture
+def project(released, tmp_path) -> Path:
+    """A project with a baseline, whose runner has kept the output of the sound model."""
+    return shutil.copytree(released, tmp_path / "project")
+
+
+class Counted:
+    """A function that counts its calls, and raises `error` in the call with the number `fails_at`."""
+
+    fps = 8
+
+    def __init__(self, name: str) -> None:
+        self.__name__ = name
+        self.calls, self.fails_at = 0, 0
+        self.error: BaseException = Stopped()
+
+    def __call__(self, prompt: str, seed: int) -> np.ndarray:
+        self.calls += 1
+        if self.calls == self.fails_at:
+            raise self.error
+        return pan(seed)
+
+
+@pytest.fixture
+def written(monkeypatch) -> list[str]:
+    """The name of the model of each sample that is written."""
+    names, note_finished = [], writer.note_finished
+    monkeypatch.setattr(writer, "note_finished", lambda out, *rest: (names.append(out.name), note_finished(out, *rest)))
+    return names
+
+
+def bench(models: list[object], out: Path, **settings: object) -> list[Path]:
+    return pdmd.bench("motion", models, out, prompts=PROMPTS, quiet=True, **settings)
+
+
+# Which samples are judged
+
+
+@pytest.mark.parametrize("prompts", [(0, 1), (2, 3), (4, 5), (6, 7)])
+def test_black_clips_of_any_prompts_keep_an_early_round_from_passing(prompts, project) -> None:
+    assert run(Job(("--until-decided",)), Checkout(damage="black", damaged_prompts=prompts), project) == [1]
+
+
+def test_a_blur_from_a_file_of_settings_is_judged_although_old_samples_are_there(project) -> None:
+    blurred = Checkout(damage="blur", damaged_prompts=tuple(range(1, 8)))
+    assert run(Job(), blurred, project) == [1]
+    assert run(Job(), Checkout(), project) == [0]
+    assert [folder.name for folder in (project / "out" / FUNCTION / "earlier").iterdir()] == ["outdated"]
+
+
+def test_samples_from_before_an_upgrade_are_not_judged(tmp_path) -> None:
+    assert run(Job(compare=ACCEPT), Checkout(BUILT_IN), tmp_path) == [0, 0]
+    assert run(Job(), Checkout(BUILT_IN, upgrades=(("diffusers", "99"),), has_library_bug=True), tmp_path) == [1]
+
+
+def test_an_upgrade_costs_none_of_the_bases_clips_until_that_model_is_judged(tmp_path, monkeypatch, written) -> None:
+    def sampled(**settings: object) -> list[str]:
+        written.clear()
+        pdmd.bench("motion", ["pans"], tmp_path, steps=[2, 1], limit=1, quiet=True, **settings)
+        return list(written)
+
+    assert sampled() == ["pans-2-steps", "pans-1-steps"]
+    assert sampled() == []
+    monkeypatch.setattr(reuse, "version_of", lambda name: "99")
+    monkeypatch.setattr("pdmd.benchmark.results.provenance.version_of", lambda name: "99")
+    assert sampled() == ["pans-1-steps"]
+    assert sampled(base="pans-1-steps") == ["pans-2-steps"]  # although its result has today's versions by now
+
+
+def test_a_second_student_costs_none_of_the_clips_of_a_function_that_is_the_base(tmp_path, written) -> None:
+    for student in "first", "second", "second":
+        bench([Counted("teacher"), Counted(student)], tmp_path)
+    assert written == ["teacher"] * 4 + ["first"] * 4 + ["second"] * 8
+
+
+@pytest.mark.parametrize(("error", "new_samples"), [(Stopped(), 2), (MemoryError(), 2), (ValueError("a bug"), 4)])
+def test_a_function_resumes_after_an_interruption_but_not_after_its_failure(
+    error, new_samples, tmp_path, written
+) -> None:
+    model = Counted("mine")
+    model.fails_at, model.error = 4, error  # after the warm-up and two samples
+    with pytest.raises((Stopped, UserError)):
+        bench([model], tmp_path)
+    with pytest.raises(UserError, match="--base"):  # a refused command in between changes nothing
+        bench([model], tmp_path, base="no such base")
+    for expected in new_samples, 4:
+        written.clear()
+        bench([model], tmp_path)
+        assert len(written) == expected
+
+
+@pytest.mark.parametrize("model", ["pans", Counted("mine")])
+def test_a_model_that_is_measured_alone_keeps_its_seeds(model, tmp_path) -> None:
+    def samples(**settings: object) -> int:
+        steps = {"steps": 1} if model == "pans" else {}
+        [result] = pdmd.bench("motion", [model], tmp_path, limit=2, quiet=True, **steps, **settings)
+        return len(read_saved(result).items)
+
+    assert [samples(seeds=4), samples(), samples(seeds=1)] == [8, 8, 2]
+
+
+# A model that dies
+
+
+@pytest.mark.parametrize(("failure", "code"), [("exits", 2), ("raises", 2), ("killed at import", KILLED)])
+@pytest.mark.parametrize("has_result", [True, False])
+def test_a_model_that_dies_does_not_pass_on_what_it_made_before(failure, code, has_result, project) -> None:
+    if not has_result:
+        (project / "out" / FUNCTION / "result.json").unlink()
+    bench_code, compare_code = run(Job(compare=()), Checkout(failure=failure), project)
+    assert bench_code == code
+    assert compare_code != 0
+    assert run(Job(compare=()), Checkout(), project) == [0, 0]
+
+
+def test_an_exit_in_a_function_is_an_error_in_python_too(tmp_path) -> None:
+    with pytest.raises(UserError, match=r"sys\.exit\('why'\)"):
+        bench([lambda prompt, seed: sys.exit("why")], tmp_path)
+
+
+def test_only_the_results_that_a_command_replaces_stay_marked(cli, tmp_path) -> None:
+    command = "bench", "--model=pans", "--limit=1", "--report-only", "--out=out"
+    assert cli(*command, "--steps=3", "--steps=2") == 0
+    assert cli(*command, "--steps=2", "--steps=1", "--base=nobody") == 2
+    assert [mark.parent.name for mark in tmp_path.glob("out/*/stale.txt")] == ["pans-2-steps"]
+
+
+# A baseline that has lost a part
+
+
+@pytest.mark.parametrize("lost", ["signatures.npz", "first", "first/result.json", "first/signatures.npz", "rows"])
+def test_a_baseline_that_lacks_a_part_passes_nothing_until_the_user_begins_anew(lost, project) -> None:
+    assert run(Job(compare=ACCEPT), Checkout(speed=0.95), project) == [0, 0]
+    path = project / "baseline" / lost
+    if lost == "rows":
+        items = path.with_name("items.csv")
+        items.write_text("".join(items.read_text().splitlines(keepends=True)[:-2]))
+    elif path.is_dir():
+        shutil.rmtree(path)
+    else:
+        path.unlink()
+    sound = Checkout(speed=0.97)
+    assert run(Job(), sound, project) == [1]
+    assert run(Job(compare=(*ACCEPT, "--allow-undecided")), sound, project) == [0, 1]
+    assert run(Job(compare=(*ACCEPT, "--report-only")), sound, project) == [0, 0]
+    assert run(Job(), replace(sound, speed=0.96), project) == [0]
+
+
+def test_an_older_baseline_is_known_to_keep_a_first_one_from_its_history(project) -> None:
+    def keeps_first_without_its_key() -> bool:
+        file = project / "baseline/result.json"
+        content = json.loads(file.read_text())
+        del content["provenance"]["keeps_first"]
+        file.write_text(json.dumps(content))
+        return read_saved(file).result.keeps_first_baseline
+
+    assert not keeps_first_without_its_key()
+    assert run(Job(compare=ACCEPT), Checkout(speed=0.95), project) == [0, 0]
+    assert keeps_first_without_its_key()
+    assert run(Job(compare=(*ACCEPT, "--report-only")), Checkout(speed=0.3), project) == [0, 0]
+    assert not keeps_first_without_its_key()
+
+
+# Two meanings
+
+
+@pytest.mark.parametrize("option", ["--gates", "--prompts"])
+def test_two_files_for_one_option_are_refused(option, refused) -> None:
+    assert f"{option} a and {option} b" in refused("bench", "--model=pans", option, "a", f"{option}=b")
+
+
+def test_a_guessed_base_with_fewer_steps_is_refused_before_the_first_sample(cli, capfd, tmp_path) -> None:
+    sweep = "bench", "--model=pans", "--steps=1", "--steps=2", "--limit=1", "--report-only"
+    for options in (), ("--until-decided",):
+        assert cli(*sweep, *options) == 2
+        assert "add --base pans-2-steps" in capfd.readouterr().err
+    assert not list(tmp_path.rglob("*.mp4"))
+    assert cli(*sweep, "--base=pans-1-steps") == 0
+
+
+def test_a_guessed_base_that_turns_out_faster_gives_no_verdict(tmp_path) -> None:
+    def slow(prompt: str, seed: int) -> np.ndarray:
+        time.sleep(0.2)
+        return pan(seed)
+
+    with pytest.raises(UserError, match="add --base slow"):
+        bench([Counted("fast"), slow], tmp_path)
+    assert not (tmp_path / "report.md").exists()
+
+
+# Inputs
+
+
+@pytest.mark.parametrize("name", ["table.csv", "pans-1-steps/prompts.csv"])
+def test_prompts_in_the_place_of_an_output_are_not_moved(name, cli, tmp_path) -> None:
+    prompts = tmp_path / "eval" / name
+    prompts.parent.mkdir(parents=True)
+    prompts.write_text("prompt\na pan over hills on a clear spring night\n")
+    assert cli("bench", "--model=pans", "--steps=2", "--steps=1", f"--prompts={prompts}", "--out=eval") == 2
+    assert [path for path in tmp_path.rglob("*") if path.is_file()] == [prompts]
+
+
+def test_a_prompt_may_be_longer_than_the_csv_modules_limit(tmp_path) -> None:
+    prompt = "a fox runs on " * 10_000 + "and on"
+    [result] = pdmd.bench("motion", [Counted("mine")], tmp_path, prompts=[prompt], quiet=True)
+    assert read_saved(result).items[0]["prompt"] == prompt
+
+
+def test_a_models_name_is_no_markup_in_the_head_of_a_table(cli, tmp_path) -> None:
+    name = "fp8|<img src=x>"
+    folders = clips(tmp_path / "base", 4, NAMES), clips(tmp_path / name, 0, NAMES)
+    assert cli("compare", *folders, "--markdown=comment.md") == 1
+    tables = [line for line in (tmp_path / "comment.md").read_text().splitlines() if line.startswith("|")]
+    assert any(escape(name) in line for line in tables)
+    assert not any(name in line for line in tables)
