@@ -217,7 +217,8 @@ def long(session: nox.Session) -> None:
 
 @nox.session
 def faults(session: nox.Session) -> None:
-    """The tests of kills, small disks, damaged and hostile files, and of training on simulated GPUs."""
+    """The tests of kills, small disks, damaged and hostile files, long histories of CI jobs, and of training on
+    simulated GPUs."""
     run_tests(session, "fault and not slow")
 
 
