@@ -21,7 +21,7 @@ from .align.aligned_results import AlignedResults
 from .change_records import CameraChange, Change, SubjectDoubt, ToneChange
 from .checks import FAILED, NOT_MEASURED, UNDECIDED, Caveat, CheckedResult
 from .distributions import Coverage
-from .evidence import ArtefactCount, Check, Count, MeasuredGate, NotJudged, Outcome, SpeedGate
+from .evidence import ArtefactCount, Check, Count, LostPart, MeasuredGate, NotJudged, Outcome, SpeedGate
 from .votes import Preference
 
 SCHEMA_VERSION = 1
@@ -131,20 +131,25 @@ class Comparison(CheckedResult[Check]):
     def is_unfinished(self) -> bool:
         """Whether an undecided student needs another round of --until-decided.
 
-        An early round is followed by more prompts, if these could decide any open check. Once all prompts are there,
-        a round adds seeds, but only if these could decide every open check.
+        An early round is always followed by more prompts, which may fail the student. Once all prompts are there, a
+        round adds seeds, but only if these could decide every open check.
         """
         if self.round is None or self.round.is_last or self.verdict != UNDECIDED:
             return False
-        doubts = [check for check in self.checks if check.blocks_pass]
         if self.round.is_early:
-            return any(check.gains_from_more_prompts for check in doubts)
+            return True
+        doubts = [check for check in self.checks if check.blocks_pass]
         return all(isinstance(check.evidence, MeasuredGate | ArtefactCount) for check in doubts)
 
     @property
     def not_judged(self) -> list[Check]:
         """The checks that keep the student from passing because something was not judged."""
         return [check for check in self.checks if isinstance(check.evidence, NotJudged)]
+
+    @property
+    def lost_parts(self) -> list[Check]:
+        """Those of `not_judged` that are about a part that a stored result has lost."""
+        return [check for check in self.checks if isinstance(check.evidence, LostPart)]
 
     @property
     def has_prompts(self) -> bool:

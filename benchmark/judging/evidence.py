@@ -17,7 +17,7 @@ from pdmd.errors import listed
 
 from ..artefacts.faults import FAULTS, TITLES, Fault
 from ..metrics.table import parse_name
-from ..stats import Interval
+from ..stats import ROUNDING, Interval
 from .checks import FAILED, PASSED, Statement
 
 POWER = 0.8  # the probability of detection at which a loss counts as detectable
@@ -46,11 +46,6 @@ class Check(Statement):
     def count(self) -> Count | None:
         """The evidence, if this is the check of a count."""
         return self.evidence if isinstance(self.evidence, Count) else None
-
-    @property
-    def gains_from_more_prompts(self) -> bool:
-        """Whether more prompts could decide this check if it is undecided."""
-        return not isinstance(self.evidence, MissingSamples | NotJudged)
 
     @property
     def title(self) -> str:
@@ -129,6 +124,11 @@ class Outcome:
     @property
     def quantity(self) -> str:
         return parse_name(self.metric).quantity
+
+    @property
+    def is_beyond_margin(self) -> bool:
+        """Whether the estimate itself exceeds the margin on any basis, whatever its interval."""
+        return any(loss.loss > self.margin + ROUNDING for loss in self.losses)
 
 
 class MeasuredGate(Outcome):
@@ -241,7 +241,7 @@ def count_check(count: ArtefactCount | MissingSamples | InflatedValues) -> Check
 
 @dataclass(frozen=True)
 class TooEarly:
-    """The student would pass, but a round of --until-decided has too few prompts for that."""
+    """The student would pass, but --until-decided has not sampled all prompts yet."""
 
 
 @dataclass(frozen=True)
@@ -249,6 +249,10 @@ class NotJudged:
     """Something that the verdict needs was not judged, and more samples would not help. `advice` says what to do."""
 
     advice: str = ""
+
+
+class LostPart(NotJudged):
+    """A stored result has lost a file or some rows, or the base has lost its first baseline."""
 
 
 Evidence = (
