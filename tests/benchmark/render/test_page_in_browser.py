@@ -100,10 +100,44 @@ def test_a_reader_finds_the_worst_prompts_and_watches_them(project, browser, wid
     assert reader.see(SHOWN_IDS) == ["owl"]
     reader.see("artefact.value = ''")
     click(reader, "[name=student]:not(:checked)")
-    assert reader.see(SHOWN_IDS)[0] == "pig"
+    assert reader.see(SHOWN_IDS)[-1] == "pig"  # the reversed order stays
 
-    assert reader.see("document.querySelector('.prompt-row bdi').textContent") == TEXT.format("pig")
+    texts = reader.see("[...document.querySelectorAll('.prompt-row bdi')].map(text => text.textContent)")
+    assert TEXT.format("pig") in texts
     assert reader.see("document.title") != "ran"
+
+
+def test_after_back_the_table_is_that_of_the_restored_controls(project, browser) -> None:
+    """One student's rows stood under the other's name."""
+    reader = browser(project / "report/report.html", 1280)
+    click(reader, "[name=student]:not(:checked)")
+    click(reader, "#search")
+    reader.ask("Input.insertText", text="a pig")
+    reader.ask("Page.navigate", url=project.as_uri())
+    reader.wait("document.readyState === 'complete' && !document.getElementById('search')")
+    reader.see("history.back()")
+    reader.wait("document.readyState === 'complete' && document.getElementById('search')?.value === 'a pig'")
+    reader.wait(f"({SHOWN_IDS}).length === 1")
+    assert reader.see(SHOWN_IDS) == ["pig"]
+    assert reader.see("document.querySelector('[name=student]:checked').parentNode.innerText").strip() == "sound"
+    assert reader.see("document.querySelector('.ranking:not([hidden]) p').innerText").startswith("sound against base.")
+
+
+def test_a_reversed_list_says_so_for_every_student(project, browser) -> None:
+    reader = browser(project / "report/report.html", 1280)
+    first_head = "document.querySelector('.ranking:not([hidden]) th').innerText"
+    click(reader, "#show-all")
+    click(reader, "thead th[aria-sort] button")
+    assert (reader.see(first_head), reader.see(SHOWN_IDS)[-1]) == ("best first", "owl")
+    click(reader, "[name=student]:not(:checked)")
+    assert (reader.see(first_head), reader.see(SHOWN_IDS)[-1]) == ("best first", "pig")
+
+
+def test_the_text_filter_finds_artefacts(project, browser) -> None:
+    reader = browser(project / "report/report.html", 1280)
+    click(reader, "#search")
+    reader.ask("Input.insertText", text="Frozen")
+    assert reader.see(SHOWN_IDS) == ["owl"]
 
 
 def test_on_a_phone_a_verdict_is_beside_its_name_and_an_opened_row_keeps_its_button(project, browser) -> None:
