@@ -117,9 +117,10 @@ def test_a_prompt_is_shown_by_the_first_seed_that_differs(tmp_path) -> None:
 
 
 def answer_with(voter: Browser, *keys: str) -> None:
-    """Press each key once the pair on the screen has loaded."""
+    """Press each key once the pair on the screen has loaded, and no longer counts as a double press."""
     for key in keys:
         voter.wait("[...document.querySelectorAll('video')].every(video => video.videoWidth)")
+        voter.wait("performance.now() - lastKeyVote > DOUBLE_PRESS_MS")
         voter.press(key)
 
 
@@ -140,6 +141,19 @@ def test_votes_in_two_tabs_are_all_kept(results, tmp_path, browser) -> None:
     voter.wait("document.getElementById('progress').value === 2")
     answer_with(voter, "ArrowRight")
     assert stored_choices(voter) == ["left", "same", "right"]
+
+
+@needs_browser
+def test_a_key_that_is_pressed_twice_gives_one_vote(results, tmp_path, browser) -> None:
+    """The second press would answer a pair that nobody has seen. Its time is stated, for slow machines."""
+    page = tmp_path / "vote.html"
+    write_blind_page(results, page)
+    voter = browser(page, 1280)
+    first_press = time.time()
+    for seconds_later, key in (0, "ArrowLeft"), (0.2, "ArrowLeft"), (1.0, "ArrowRight"):
+        voter.wait("[...document.querySelectorAll('video')].every(video => video.videoWidth)")
+        voter.ask("Input.dispatchKeyEvent", type="keyDown", key=key, code=key, timestamp=first_press + seconds_later)
+    assert stored_choices(voter) == ["left", "right"]
 
 
 @needs_browser
