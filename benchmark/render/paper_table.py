@@ -1,8 +1,10 @@
 """The main table of several results in two forms for a paper: table.csv and table.tex.
 
 Both have a row for each model, the base first, and a column for each of the suite's main metrics, with its interval.
+The last columns have what each student keeps of the base, as its verdict quotes it.
+
 The CSV file has unrounded numbers. The LaTeX table follows the tables of the Phased DMD paper: arrows show the better
-direction, and the best student is bold, unless it has failed.
+direction, and the best student is bold, unless it has failed or is undecided.
 """
 
 from __future__ import annotations
@@ -16,8 +18,9 @@ from pdmd.errors import visible
 from pdmd.io.markers import marked_csv, marked_latex
 
 from ..features.weights_sources import SOURCES
+from ..judging.checks import FAILED, UNDECIDED
 from ..judging.teacher_results import nfe_of
-from ..metrics.table import PICTURES_ALIKE, TOPICS, plain_title, title
+from ..metrics.table import PICTURES_ALIKE, SHARPNESS, TOPICS, plain_title, title
 from ..results.reports import TABLE_CSV, TABLE_TEX
 from ..results.saved import SavedResult
 from ..results.schema import Metric, Result, is_undistilled
@@ -29,6 +32,7 @@ from .record.paper import STAND_INS
 from .record.results import blank_note, main_metric_names
 from .record.tables import interval_text
 from .wording.numbers import counted
+from .wording.shares import noun_of
 
 BASE, STUDENT, UNDISTILLED = "base", "student", "undistilled teacher"
 #: Noise and artefacts look like motion and diversity to these metrics: the paper's, their stand-ins, and the factors'.
@@ -36,7 +40,6 @@ RAISED_BY_ARTEFACTS = {*STAND_INS, *TOPICS["factors"]}.union(*STAND_INS.values()
 #: The networks that LPIPS can run on, as the stored name of its estimator spells them.
 LPIPS_TRUNKS = "AlexNet", "VGG-16"
 NETWORK_NAMES = {"ocr": "RapidOCR", "sprites": "sprites encoder"} | {key: SOURCES[key].name for key in SOURCES}
-SHARPNESS_KEPT = "sharpness kept"
 PERCENT_DECIMALS = 2  # of a share of videos, as in the paper
 
 ARROWS = {"higher": r" $\uparrow$", "lower": r" $\downarrow$", "": ""}
@@ -74,7 +77,7 @@ def paper_tables(results: Mapping[str, SavedResult], students: Sequence[Student]
     for label, saved in results.items():
         counts = [column.cells[label].n for column in metric_columns if label in column.cells]
         rows.append(Row(label, saved.result, _role(label, saved, judged), min(counts, default=0), judged.get(label)))
-    columns = [*metric_columns, *_same_seed_columns(students), *_sharpness_column(students)]
+    columns = [*metric_columns, *_same_seed_columns(students), *_kept_columns(students)]
     return {TABLE_CSV: marked_csv(_csv(rows, columns)), TABLE_TEX: marked_latex(_latex(rows, columns))}
 
 
@@ -89,8 +92,15 @@ class Row:
     judged: Student | None
 
     @property
-    def has_failed(self) -> bool:
-        return self.judged is not None and self.judged.has_failed
+    def has_not_passed(self) -> bool:
+        return self.judged is not None and self.judged.status in (FAILED, UNDECIDED)
+
+    @property
+    def name(self) -> str:
+        """The label with its mark, such as "teacher (base)" or "dmd (failed)"."""
+        if self.judged and self.has_not_passed:
+            return f"{self.label} ({self.judged.status})"
+        return f"{self.label} ({BASE})" if self.role == BASE and self.label != BASE else self.label
 
 
 @dataclass(frozen=True)
@@ -116,12 +126,14 @@ class Cell:
 @dataclass(frozen=True)
 class Column:
     """One metric as one `network` has measured it, with its `cells` by label. `direction` says whether "higher" or
-    "lower" values are better, and is empty if the column does not rank the models."""
+    "lower" values are better, and is empty if the column does not rank the models. A column `is_share` if its values
+    are shares of the base's."""
 
     title: str
     network: str
     direction: str
     cells: dict[str, Cell] = field(default_factory=dict)
+    is_share: bool = False
 
     @property
     def full_title(self) -> str:
@@ -189,22 +201,27 @@ def _same_seed_columns(students: Sequence[Student]) -> list[Column]:
     return list(columns.values())
 
 
-def _sharpness_column(students: Sequence[Student]) -> list[Column]:
-    """Return the column of the sharpness as a share of the base's, or [] if no student has that share.
+def _kept_columns(students: Sequence[Student]) -> list[Column]:
+    """Return columns such as "motion kept": the shares that answer the suite's question, and then the sharpness.
 
-    It has no best value, because noise and halos raise the sharpness too.
+    They have no best value, because artefacts raise these shares too.
     """
-    cells = {}
-    for student in students:
-        if kept := student.kept.get("sharpness"):
-            text, ends = f"{100 * kept.share:.0f}\xa0%", f"{100 * kept.low:.0f} to {100 * kept.high:.0f}"
-            cells[student.label] = Cell(kept.share, text, ends, kept.low, kept.high)
-    return [Column(SHARPNESS_KEPT, "", "", cells)] if cells else []
+    nouns = [noun_of(student.main_change) for student in students if student.main_change]
+    columns = []
+    for noun in dict.fromkeys([*sorted(nouns), SHARPNESS]):
+        cells = {}
+        for student in students:
+            if kept := student.kept.get(noun):
+                text, ends = f"{100 * kept.share:.0f}\xa0%", f"{100 * kept.low:.0f} to {100 * kept.high:.0f}"
+                cells[student.label] = Cell(kept.share, text, ends, kept.low, kept.high)
+        if cells:
+            columns.append(Column(f"{noun} kept", "", "", cells, is_share=True))
+    return columns
 
 
 def _csv(rows: Sequence[Row], columns: Sequence[Column]) -> list[Sequence[object]]:
-    """Return the header and a line for each model. The intervals and the sharpness follow the verdict."""
-    titles = [column.full_title for column in columns if column.title != SHARPNESS_KEPT]
+    """Return the header and a line for each model. The intervals and the shares follow the verdict."""
+    titles = [column.full_title for column in columns if not column.is_share]
     first_titles = ["model", "role", "n", "NFE", *titles, "verdict", "fails on quality"]
     records = []
     for row in rows:
@@ -229,8 +246,7 @@ def _latex(rows: Sequence[Row], columns: Sequence[Column]) -> str:
     networks = [f"({column.network})" if column.network else "" for column in columns]
     body = []
     for row in rows:
-        name = escape(row.label) + (" (base)" if row.role == BASE else "") + (" (failed)" if row.has_failed else "")
-        body.append(_line(name, [_value(column, row.label, rows) for column in columns]))
+        body.append(_line(escape(row.name), [_value(column, row.label, rows) for column in columns]))
         intervals = [_interval(column.cells.get(row.label)) for column in columns]
         if any(intervals):
             body.append(_line("", intervals))
@@ -274,7 +290,7 @@ def _value(column: Column, label: str, rows: Sequence[Row]) -> str:
 
 
 def _best_students(column: Column, rows: Sequence[Row]) -> list[str]:
-    """Return the labels of the students that have the best rounded value and have not failed.
+    """Return the labels of the students that have the best rounded value and are neither failed nor undecided.
 
     A value that artefacts may inflate does not compete. Nobody wins unless at least two students were measured in the
     same way, and without an early stop, which biases a mean.
@@ -288,7 +304,7 @@ def _best_students(column: Column, rows: Sequence[Row]) -> list[str]:
     choose = max if column.direction == "higher" else min
     best = choose(candidates, key=lambda cell: cell.value)
     winners = [cell for cell in candidates if cell.text == best.text]
-    return [row.label for row in students if column.cells[row.label] in winners and not row.has_failed]
+    return [row.label for row in students if column.cells[row.label] in winners and not row.has_not_passed]
 
 
 def _stopped_early(rows: Sequence[Row]) -> bool:
@@ -303,12 +319,12 @@ def _caption(rows: Sequence[Row], columns: Sequence[Column]) -> str:
     cells = list(chain.from_iterable(column.cells.values() for column in columns))
     if any(cell.ends for cell in cells):
         sentences.append(r"Brackets hold 95\,\% confidence intervals.")
-    if any(column.title == SHARPNESS_KEPT for column in columns):
-        sentences.append("The sharpness is a share of the base's, with the interval that its gate judges.")
+    if any(column.is_share for column in columns):
+        sentences.append("What is kept is a share of the base's value, with the interval that its gate judges.")
     if _stopped_early(rows):
         sentences.append("The benchmark stopped early, which biases the values.")
     if any(_best_students(column, rows) for column in columns):
-        sentences.append("The best student is in bold, unless it has failed a gate.")
+        sentences.append("The best student is in bold, unless it has failed or is undecided.")
     if any(cell.may_be_inflated for cell in cells):
         sentences.append(r"$^\dagger$Not ranked, because artefacts in the samples may distort this value.")
     return " ".join(sentences)

@@ -52,7 +52,8 @@ def test_only_the_best_sound_student_is_bold(results, tmp_path) -> None:
     """The base, the undistilled teacher and a student that fails on quality all have more optical flow."""
     report_on(results, tmp_path, base="teacher")
     rows = latex_rows((tmp_path / "table.tex").read_text())
-    assert rows["Method"] == [f"{title} $\\uparrow$" for title in ("Optical flow", "Dynamic degree", "Prompt accuracy")]
+    ranked = [f"{title} $\\uparrow$" for title in ("Optical flow", "Dynamic degree", "Prompt accuracy")]
+    assert rows["Method"] == [*ranked, "Motion kept"]
     assert rows[""][:2] == ["(DIS)", "(DIS)"]
     assert [name for name, cells in rows.items() if "textbf" in cells[0]] == ["good"]
     assert [name for name, cells in rows.items() if "textbf" in cells[1]] == ["good"]  # `slow` ties, but has failed
@@ -63,6 +64,26 @@ def test_only_the_best_sound_student_is_bold(results, tmp_path) -> None:
     assert table.loc["slow", "verdict"] == "failed"
     stored = [load(folder / "result.json").metric("optical_flow_dis").value for folder in results]
     assert list(table["optical flow (DIS)"]) == pytest.approx(stored, rel=1e-12)
+
+
+def test_an_undecided_student_is_marked_and_not_bold(tmp_path) -> None:
+    """It has the highest mean flow, but so uneven a one that the samples cannot tell."""
+    uneven = flow(0)
+    uneven["optical_flow_dis"] *= 0.85 * np.exp(0.9 * np.resize([-1, 1], N))
+    folders = [model(tmp_path / "base"), model(tmp_path / "good", motion=0.95), write(tmp_path / "unsure", uneven)]
+    report_on(folders, tmp_path, base="base")
+    table = pd.read_csv(tmp_path / "table.csv", index_col="model")
+    assert table["optical flow (DIS)"].idxmax() == "unsure"
+    rows = latex_rows((tmp_path / "table.tex").read_text())
+    assert {"base", "good", "unsure (undecided)"} <= rows.keys()
+    assert "textbf" not in "".join(rows["unsure (undecided)"])
+
+
+def test_the_tables_have_the_figure_that_decides(results, tmp_path) -> None:
+    report_on(results, tmp_path, base="teacher")
+    table = pd.read_csv(tmp_path / "table.csv", index_col="model")
+    assert list(table.loc[["good", "slow"], "motion kept"]) == pytest.approx([0.9, 0.5], abs=0.01)
+    assert latex_rows((tmp_path / "table.tex").read_text())["slow (failed)"][-1].startswith("50")
 
 
 def test_a_blurred_student_shows_its_sharpness_and_gets_no_bold(tmp_path) -> None:
