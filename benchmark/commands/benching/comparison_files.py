@@ -33,10 +33,11 @@ def clear_files(options: Options) -> None:
 
 
 def check_one_student(options: Options, requests: Sequence[Request]) -> None:
-    """Raise UserError if the user asks for a comparison's files, but the benchmark would not make exactly one."""
+    """Raise UserError if the user asks for a comparison's files, but the benchmark's verdicts would not fit them."""
     if not options.comparison_files:
         return
-    option, *_ = options.comparison_files
+    # Several students share one page, but the other files describe a single student.
+    option = next((option for option in options.comparison_files if option != "--html"), "--html")
     request, *other_suites = requests
     undistilled = [model.name for model in request.models if model.identity.get("untrained")]
     rows = [name for name in request.names if name not in undistilled]
@@ -44,15 +45,19 @@ def check_one_student(options: Options, requests: Sequence[Request]) -> None:
     students = len(rows) if has_earlier_base else len(rows) - 1
     if students < 1:
         raise UserError(f"{option} needs a verdict; add --base BASELINE, --with-teacher or a second --model")
-    if students > 1 or other_suites:
+    if other_suites or (students > 1 and option != "--html"):
         raise UserError(f"{option} is for one student and one suite; give it to pdmd compare for each student instead")
 
 
 def write_files(options: Options, run: SuiteRun) -> None:
     """Write the files that the options name. A student without a verdict gets none."""
+    from ...render.page.report_page import page
     from ...report import write_page
 
     if not options.comparison_files:
+        return
+    if options.html and run.report and len(run.verdicts) > 1:
+        write_output(options.html, page(run.report, options.html.parent), COMPARISON)
         return
     for comparison in run.comparisons.values():  # at most one, by `check_one_student`
         reporter = _reporter(options, comparison)

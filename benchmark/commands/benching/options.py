@@ -245,7 +245,7 @@ class Options:
     ] = None
     html: Annotated[
         Path | None,
-        typer.Option(metavar="FILE", help="Also write the student's comparison as a page, with the samples embedded."),
+        typer.Option(metavar="FILE", help="Also write the comparison as a page, with the samples embedded."),
     ] = None
     junit: Annotated[
         Path | None,

@@ -50,7 +50,12 @@ def test_a_base_that_the_only_student_would_overwrite_is_refused(folders, cli, r
 
 def test_the_files_of_a_comparison_need_one_student(folders, refused) -> None:
     assert "needs a verdict" in refused("bench", "--media=slow", "--junit=gates.xml")
-    assert "one student" in refused("bench", "--media=base", "--media=copy", "--media=slow", "--html=page.html")
+    assert "one student" in refused("bench", "--media=base", "--media=copy", "--media=slow", "--junit=gates.xml")
+
+
+def test_several_students_share_the_page_of_html(folders, cli) -> None:
+    assert cli("bench", "--media=base", "--media=copy", "--media=slow", "--html=page.html") == 1
+    assert "2 models against base" in Path("page.html").read_text(encoding="utf-8")
 
 
 def test_an_error_leaves_no_earlier_report(folders, cli) -> None:
