@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from itertools import chain
 
 from ...judge import Verdict
-from ...judging.checks import UNDECIDED, Statement
+from ...judging.checks import FAILED, UNDECIDED, Statement
 from ...judging.comparison import Comparison
 from ...judging.gate_files import NON_INFERIOR
 from ...judging.paired_values import MIN_PROMPTS
@@ -145,7 +145,9 @@ def _headline(base: Model, students: Sequence[Student], ranking: str) -> str:
         return f"{suite}: {base.label}: {summary(base.saved.result)}"
     if len(students) == 1:
         return f"{suite}: {students[0].label} against {base.label}: {students[0].answer}"
-    return f"{suite}: {len(students)} models against {base.label}. {ranking}".rstrip()
+    has_no_pass = all(student.status in (FAILED, UNDECIDED) for student in students)
+    none_passed = ", and none has passed" if has_no_pass else ""
+    return f"{suite}: {len(students)} models against {base.label}{none_passed}. {ranking}".rstrip()
 
 
 def _answers(students: Sequence[Student]) -> list[Statement]:

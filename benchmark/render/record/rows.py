@@ -172,6 +172,9 @@ def _speed_rows(comparison: Comparison) -> list[Row]:
     before, after = base.network_calls, student.network_calls
     if before and after and before != after:
         rows.append(Row("NFE", means=(before, after), change=f"{after} instead of {before}", is_key=True))
+    # An unreliable time shows no speed-up, unless a gate judges it. Its ratio may be all due to the machine's load.
+    if speedup.doubt and not gate:
+        return rows
     about = "about " if speedup.doubt else ""
     if speedup.end_to_end is not None:
         rows.append(Row("speed", change=f"{about}{rounded(speedup.end_to_end)} times as fast", is_key=True))

@@ -13,7 +13,7 @@ from ...judging.checks import FAILED, UNDECIDED
 from ...judging.comparison import Comparison
 from ...judging.evidence import Check, NotJudged
 from ...results.schema import is_undistilled
-from .causes import blocking_checks, change_of, check_title, ranked_failures
+from .causes import blocking_checks, cause_of, change_of, check_title, ranked_failures
 from .losses import by_loss
 from .more_samples import advice_on_samples, more_prompts, seeds_to_add, then_accept
 from .remedies import remedy
@@ -33,6 +33,10 @@ def next_step(comparison: Comparison, command: str = "") -> str:
     if advice := _cheap_advice(comparison):
         return advice
     advice = advice_on_samples(comparison, command)
+    cause = cause_of(comparison)
+    if cause and cause.count and cause.count.prompts_to_look_at:  # a look at an artefact is cheaper than more samples
+        count = cause.count
+        advice = f"look at the {count.noun} that {count.description} ({listed(count.prompts_to_look_at)}); {advice}"
     # A student that draws nearly the base's own frames is better judged frame by frame, with --same-seed.
     if comparison.has_prompts and comparison.follows_its_base and _may_be_accelerated_base(comparison):
         options = "--same-seed --tolerance 2" + (" --allow length" if _only_lost_a_frame(comparison) else "")

@@ -10,6 +10,7 @@ from ...judging.scales import Ratio, Share
 
 DIGITS, MAX_DIGITS = 2, 6  # significant digits of a change
 UNITS = {Ratio.name: " %", Share.name: " points"}  # by scale; such values are multiplied by 100
+SMALLEST_SHARE = 1e-5  # a change below 0.001 % is rounding, and is shown as 0
 #: An interval is open-ended if it reaches beyond this gain, and this many times as far up as down.
 LARGE_GAIN, LOPSIDED = 0.5, 2
 
@@ -21,8 +22,9 @@ def amount(value: float, scale: str, digits: int = DIGITS, sign: str = "") -> st
 
 def number(value: float, scale: str, digits: int = DIGITS, sign: str = "") -> str:
     """Format a change without its unit. With `sign="+"`, a positive number gets a plus sign."""
-    factor = 100 if scale in UNITS else 1
-    rounded = float(f"{factor * value:.{digits}g}") + 0.0  # + 0.0 turns -0 into 0
+    if scale in UNITS:
+        value = 100 * value if abs(value) >= SMALLEST_SHARE else 0.0
+    rounded = float(f"{value:.{digits}g}") + 0.0  # + 0.0 turns -0 into 0
     return f"{rounded:{sign if rounded else ''}.{MAX_DIGITS}g}"
 
 

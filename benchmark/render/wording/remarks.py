@@ -15,6 +15,7 @@ from ...judging.checks import FAILED, UNDECIDED
 from ...judging.comparison import Comparison
 from ...judging.evidence import Check, NotJudged, UnmeasuredGate
 from ...judging.scales import Ratio
+from ...suites import DIVERSITY
 from .causes import (
     baseline_suffix,
     blocking_checks,
@@ -72,7 +73,15 @@ def reservations(comparison: Comparison) -> list[str]:
     if comparison.same_files and not comparison.passed:
         lines.append(UNCHANGED if comparison.results.is_unchanged else SAME_FILES)
     lines += [line for line in allowed_failures(comparison) if line != doubt]
-    return [*lines, *comparison.caveats]
+    return [*lines, *_lost_diversity(comparison), *comparison.caveats]
+
+
+def _lost_diversity(comparison: Comparison) -> list[str]:
+    """Return a line if the student's seeds are proven to be more alike than the base's, and no gate judges that."""
+    change = comparison.compared.get("seeds_alike")
+    if change is None or change.judged.status or not change.shows_a_loss or comparison.suite == DIVERSITY.name:
+        return []
+    return [f"its seeds give more similar samples than the base's; --suite {DIVERSITY.name} judges that"]
 
 
 def _with_examples(check: Check, is_in_headline: bool) -> str:

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, get_args
 from pdmd.errors import UserError
 from pdmd.plan import DEFAULT_SHIFT, Regression
 from pdmd.teachers.sources.model_files import read_student
+from pdmd.teachers.sources.model_source import FUNCTION
 from pdmd.teachers.sources.run_layout import CHECKPOINT_NAME, CHECKPOINTS, STUDENT, best_students
 
 from ...artefacts.faults import FAULTS
@@ -53,6 +54,8 @@ def remedy(name: str, result: Result) -> str:
         return f"{diagnosis}: it is an undistilled teacher, so give it more steps, or distil it"
     if diagnosis not in (*GENERAL_REMEDIES, *REMEDIES):  # there is none, or it is the user's own text
         return diagnosis
+    if result.made.model.kind == FUNCTION:  # pdmd does not know whether anything in it was trained
+        return f"{diagnosis}: check what its function has changed, or the weights that it loads (docs/symptoms.md)"
     training = _training_of(result)
     if training and diagnosis in REMEDIES:
         advice = REMEDIES[diagnosis](training)

@@ -81,6 +81,7 @@ def test_a_counted_artefact_opens_the_page() -> None:
     assert worst_prompts(comparison).ids[0] == garish[0]
     assert FAULTS["garish"].description in worst_prompts(comparison).reason
     assert says(next_step(comparison), wording.OUT_OF_REACH)
+    assert next_step(comparison).startswith(f"look at the clips that {FAULTS['garish'].description} ({garish[0]}")
 
 
 def test_a_loss_of_mean_flow_opens_with_the_clip_that_lost_most_pixels() -> None:

@@ -9,7 +9,10 @@ import numpy as np
 import pytest
 
 import pdmd
+from pdmd.benchmark.judging.changes import change_of
+from pdmd.benchmark.judging.paired_values import PairedValues
 from pdmd.benchmark.render.record.tables import ABSENT
+from pdmd.benchmark.render.wording.remarks import reservations
 from pdmd.benchmark.results.schema import load
 from pdmd.benchmark.samples.speed import Speed, Speedup, read_speed, speedup
 from tests.support import wording
@@ -206,3 +209,42 @@ def test_a_loss_of_factor_diversity_has_its_share_in_the_headline_and_in_the_tab
     report = joint(base, student)
     assert says(report.headline, wording.KEEPS_ONLY, percent=60, topic="factor diversity")
     assert report.students[0].kept["factor diversity"].percent == "60 %"
+
+
+def test_the_headline_says_if_no_student_has_passed(tmp_path) -> None:
+    base = result(tmp_path / "base", 80, kind="teacher")
+    slow, slower, good = (result(tmp_path / f"kept-{share}", 4, share) for share in (0.5, 0.3, 1.0))
+    assert "none has passed" in joint(base, slow, slower).headline
+    assert "none has passed" not in joint(base, slow, good).headline
+
+
+def test_a_busy_machine_makes_no_claim_about_speed(tmp_path) -> None:
+    base = result(tmp_path / "base", 80, kind="teacher")
+    for name, waiting, has_row in ("idle", 0.0, True), ("busy", 0.5, False):
+        (student,) = joint(base, result(tmp_path / name, 4, waiting=waiting)).students
+        assert any("times as fast" in str(row.change) for row in student.rows) == has_row
+
+
+def test_a_change_by_rounding_is_shown_as_none(tmp_path) -> None:
+    base = result(tmp_path / "base", 80, kind="teacher")
+    (student,) = joint(base, result(tmp_path / "same", 80, 1 - 7e-7)).students
+    assert next(row.cells[3] for row in student.rows if row.metric == "optical_flow_dis") == "0 %"
+
+
+def test_a_function_is_not_advised_to_train(tmp_path) -> None:
+    base = result(tmp_path / "base", 80, kind="teacher")
+    advice = joint(base, result(tmp_path / "mine", 4, 0.3, kind="function")).next_step
+    assert "moves too little" in advice
+    assert "its function" in advice
+    assert "checkpoint" not in advice
+
+
+def test_more_similar_seeds_in_motion_point_to_the_suite_diversity(tmp_path) -> None:
+    """`motion` has no gate on them, so only a fold of report.md showed the loss."""
+    comparison = pdmd.compare(result(tmp_path / "base", 80, kind="teacher"), result(tmp_path / "student", 4))
+    similarity = np.linspace(0.3, 0.5, N)
+    for rise, is_mentioned in (0.1, True), (0.0, False):
+        in_student = similarity + rise + 0.02 * np.resize([-1, 1], N)
+        change = change_of(PairedValues("seeds_alike", "lower", similarity, in_student), 0.95)
+        with_seeds = replace(comparison, changes=(*comparison.changes, change))
+        assert any("--suite diversity" in line for line in reservations(with_seeds)) == is_mentioned
