@@ -53,7 +53,7 @@ FOLDER_SETTINGS = ("suite", "clips", "most_must_pair")
 #: The fields of a Request that a caller cannot set.
 INTERNAL_SETTINGS = (
     *("models", "media", "reports", "needed", "gated", "same_seed", "stored_base", "gates", "until_decided"),
-    *("flow_chooser", "is_default_base", "prefers_earlier_batch_size", "folders"),
+    *("flow_chooser", "guesses_base", "prefers_earlier_batch_size", "folders"),
 )
 #: The further settings that only a comparison has.
 COMPARISON_SETTINGS = (

@@ -16,6 +16,8 @@ from safetensors.torch import load_file, save_file
 
 import pdmd
 from pdmd.__main__ import main
+from pdmd.benchmark.commands.benching import old_results
+from pdmd.benchmark.commands.benching.options import Options
 from pdmd.benchmark.render.formats import public_text
 from pdmd.benchmark.results import stale
 from pdmd.export import onnx_graphs
@@ -169,5 +171,5 @@ def test_a_result_does_not_record_the_arguments_of_the_users_own_program(tmp_pat
     ],
 )
 def test_the_credentials_in_a_models_error_are_hidden(tmp_path, error, expected) -> None:
-    stale._mark(tmp_path / "result.json", RuntimeError(error), json=None, is_joint=False)
+    old_results._record_failure(tmp_path, RuntimeError(error), Options(model=["mine"]))
     assert stale.why_stale(tmp_path / "result.json") == public_text.public(error) == (expected or error)

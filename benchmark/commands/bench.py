@@ -115,7 +115,7 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None, marks: 
     call = call or Call()
 
     # 1. Refuse the bad input that shows at once.
-    check_models_exist(options, list(call.in_memory))
+    check_models_exist(options, list(call.in_memory), marks)
     chosen_compute(options)  # refuses an unknown device or dtype
     # `teacher_function` is the text of --teacher if that has the form FILE.py:FUNCTION. Step 2 runs the function.
     teacher_function = options.teacher if FUNCTION_NAME.fullmatch(options.teacher or "") else None
@@ -130,13 +130,13 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None, marks: 
         adds_teacher = chosen.with_teacher != options.with_teacher
         command = provenance.command("--model", *chosen.model or (), *(["--with-teacher"] if adds_teacher else []))
         options = chosen
-        marks.add(options, suites)
     names_to_load = [name for name in options.model or [] if name not in call.in_memory]
     if options.model:  # the name RUN/checkpoints stands for each checkpoint in that folder
         options = replace(options, model=with_each_checkpoint(options.model))
     # --teacher gives either the user's own module, or the new place of a teacher that has moved since training.
-    own_teacher, moved_teacher = read_teacher_option(call.teacher or options.teacher)
-    sources = find_models(options, call, own_teacher, moved_teacher)
+    with marks.looking_up(names_to_load if teacher_function else []):  # that function is a part of its students
+        own_teacher, moved_teacher = read_teacher_option(call.teacher or options.teacher)
+    sources = find_models(options, call, own_teacher, moved_teacher, marks)
 
     # Unconditional models and the Gaussian mixture take no prompts, so each kind has its own benchmark instead of a
     # suite. Only a Python caller who passes prompts can put such a model through a suite.
@@ -144,7 +144,7 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None, marks: 
     for kind, bench_of_kind in WITHOUT_PROMPTS.items():
         sources_of_kind = [source for source in sources if source.kind == kind]
         if sources_of_kind and not forces_suite:
-            return bench_of_kind(options, sources_of_kind)
+            return bench_of_kind(options, sources_of_kind, marks)
 
     # 3. Make a request for each suite, and load the models.
     from .benching.advice import advise_on_bench_device, warn_of_single_images  # slow to import
@@ -156,6 +156,7 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None, marks: 
         advise_on_bench_device(options, sources, chosen_compute(options).dtype, is_from_python)
     if names_to_load and not (options.quiet or options.dry_run):
         show(f"loading {', '.join(names_to_load)}")  # it can take minutes
+    marks.add(options.model or (), options.media or ())
     models = models_to_measure(options, sources, call, is_from_python) if sources else []
     requests = _with_length_and_batch_size(requests, options, sources, models)
     if options.action:  # the only action is prepare-i2v
@@ -260,6 +261,7 @@ def _requests(options: Options, suites: Sequence[Suite], command: str, call: Cal
         "weights": named_files("--weights", options.weights or []),
         "shard": shard or own_shard(bool(options.model), options.device),
         "command": command,
+        "guesses_base": not (options.base or options.with_teacher),
         "metrics": () if options.dry_run else load_metrics(options.metric or ()),  # a dry run runs no user's code
         "media_first": _names_media_first() and not (options.with_teacher or options.wants_untrained),
     }

@@ -9,6 +9,7 @@ from __future__ import annotations
 import shlex
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from operator import attrgetter
 from typing import Any
 
 from pdmd.errors import UserError
@@ -31,6 +32,7 @@ class Pace:
     label: str
     nfe: int = 0
     steps: int = 0
+    guidance: Any = None
     seconds: float = 0.0  # for one sample
     is_teacher: bool = False
     is_undistilled: bool = False
@@ -42,6 +44,7 @@ class Pace:
             model.name,
             nfe=getattr(model, "network_calls", None) or 0,
             steps=identity.get("steps") or 0,
+            guidance=identity.get("guidance"),
             is_teacher=identity.get("kind") == "teacher",
             is_undistilled=bool(identity.get("untrained")),
         )
@@ -59,7 +62,7 @@ class Pace:
 
 def check_guessed_base(base: Pace, others: Sequence[Pace]) -> None:
     """Raise UserError if the `base` looks faster than one of the models that would be judged against it."""
-    for other in others:
+    for other in sorted(others, key=attrgetter("nfe", "steps", "seconds"), reverse=True):  # advise the slowest
         evidence = _why_faster(base, other)
         if evidence and not other.is_undistilled:
             raise UserError(
@@ -73,7 +76,8 @@ def _why_faster(base: Pace, other: Pace) -> str:
     if base.nfe and other.nfe:
         return f"{base.nfe} NFE against {other.nfe}" if base.nfe < other.nfe else ""
     if base.steps and other.steps:
-        return f"{base.steps} steps against {other.steps}" if base.steps < other.steps else ""
+        calls_per_step = 1 if base.guidance == other.guidance else 2  # the base alone may use CFG
+        return f"{base.steps} steps against {other.steps}" if calls_per_step * base.steps < other.steps else ""
     if base.seconds and other.seconds:
         if other.seconds > max(CLEARLY_SLOWER * base.seconds, base.seconds + TIMING_NOISE):
             return f"{rounded(base.seconds)} s a sample against {rounded(other.seconds)}"

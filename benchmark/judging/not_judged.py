@@ -63,7 +63,11 @@ def check_lost_parts(results: AlignedResults, gates: Gates) -> Iterator[Check]:
     for side, saved in ("base", results.base), ("student", results.student):
         if saved.has_lost_rows:
             losses.append(f"the {side}'s items.csv has lost rows")
-    losses += [results.availability(gate.metric).lost_file for gate in gates.gates]
+    for gate in gates.gates:
+        availability = results.availability(gate.metric)
+        # Two results may have been archived without their embeddings, but a baseline has to keep its own.
+        if availability.in_base or availability.in_student or results.base.result.is_baseline:
+            losses.append(availability.lost_file)
     for loss in dict.fromkeys(filter(None, losses)):
         advice = "restore that file, as from version control, or measure the model again"
         yield Check(LOST_FILE, UNDECIDED, loss, evidence=LostPart(advice))

@@ -87,7 +87,7 @@ class Request:
     gates: Path | None = None  # a file of gates for the verdicts; None: the suite's default gates
     until_decided: bool = False  # whether each model stops once it has failed against the base
     metrics: Sequence[Any] = ()  # the user's own: FILE.py:NAME, functions or MetricSpecs; they are loaded here
-    is_default_base: bool = False  # whether pdmd has set `base` to the `default_base`, as --until-decided needs
+    guesses_base: bool = False  # whether the command has neither named a base nor asked for a teacher
     # Why `flow` is set, for reports: the user gave the "option", or the stored "base" was measured by that DIS.
     flow_chooser: str = "option"
     prefers_earlier_batch_size: bool = False  # whether a model with existing samples keeps their batch size
@@ -212,11 +212,6 @@ class Request:
         teachers = [model.name for model in distilled if model.identity.get("kind") == "teacher"]
         has_rival = has_student and any(name != self.default_base for name in teachers)
         return None if has_rival else self.default_base
-
-    @property
-    def guesses_base(self) -> bool:
-        """Whether the user has left the choice of the base to pdmd."""
-        return self.base_file is None or self.is_default_base
 
     @property
     def dis(self) -> str | None:

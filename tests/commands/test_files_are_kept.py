@@ -236,8 +236,12 @@ def matches(name: str, patterns: list[str]) -> bool:
 
 
 def changes(before: Files, after: Files, may_go: list[str]) -> list[str]:
-    """All differences, except that the files `may_go` are deleted."""
-    lines = [f"{name} is new" for name in after if name not in before]
+    """All differences, except that the files `may_go` are deleted. A benchmark that has got as far as loading its
+    models may also leave their results stale, and delete the joint report on them."""
+    marks = [name for name in after if fnmatch(name, "sampled/*/stale.txt")]
+    if marks:
+        may_go = [*may_go, "sampled/report.*", "sampled/table.*"]
+    lines = [f"{name} is new" for name in after if name not in before and name not in marks]
     lines += [f"{name} is changed" for name in before if name in after and before[name] != after[name]]
     return lines + [f"{name} is deleted" for name in before if name not in after and not matches(name, may_go)]
 
@@ -370,15 +374,20 @@ def test_a_repeated_command_knows_its_own_files(line: str, before: Files) -> Non
 
 
 @pytest.mark.parametrize(
-    ("code", "marked"),
-    [("\nraise OSError", "rival"), ("\ndef make(prompt, seed):\n    raise OSError", "make")],
-    ids=["in loading", "in sampling"],
+    "code", ["\nraise OSError", "\ndef make(prompt, seed):\n    raise OSError"], ids=["in loading", "in sampling"]
 )
-def test_a_failing_model_marks_its_own_result_and_no_other(code: str, marked: str, before: Files) -> None:
+def test_a_failed_benchmark_marks_the_results_of_its_models_and_no_other(code: str, before: Files) -> None:
     shutil.copytree("sampled", "sampled/march")
     Path("models.py").write_text(MODELS + code)
     assert type_in(*shlex.split(OF_MODELS)) == 2
-    assert list(Path().rglob("stale.txt")) == [Path(f"sampled/models-{marked}/stale.txt")]
+    marked = {mark.parent.as_posix() for mark in Path().rglob("stale.txt")}
+    assert marked == {"sampled/models-make", "sampled/models-rival"}
+
+
+@pytest.mark.parametrize("option", ["--model", "--media", "--teacher", "--flow", "--device", "--weights"])
+def test_a_mistake_that_shows_before_the_loading_marks_nothing(option: str, before: Files) -> None:
+    assert type_in(*shlex.split(OF_MODELS), option, "mistyped") == 2
+    assert files_here() == before
 
 
 def test_optional_gates_of_which_none_can_be_measured_are_refused_before_measuring(before: Files) -> None:

@@ -524,7 +524,7 @@ LARGER = replace(WAN_1_3B, pixels=(720, 1280))
 #: The options, the suites that they run, and each row's model and NFE. Wan takes 50 steps with CFG.
 BENCHMARKS = {
     "--suite=all --model=wan2.1-1.3b --model=fast": (SUITES, {"wan2.1-1.3b": (WAN_1_3B, 100), "fast": (WAN_14B, 4)}),
-    "--model=wan2.1-1.3b --steps=10 --steps=30 --seeds=3 --limit=40 --dtype=float32": (
+    "--model=wan2.1-1.3b --steps=10 --steps=30 --base=wan2.1-1.3b-30-steps --seeds=3 --limit=40 --dtype=float32": (
         {"motion": Suite(40, 3, has_clips=True)},
         {"wan2.1-1.3b-10-steps": (WAN_1_3B, 20), "wan2.1-1.3b-30-steps": (WAN_1_3B, 60)},
     ),
@@ -701,7 +701,9 @@ def test_a_small_model_is_promised_no_time(dry_run) -> None:
     assert not re.search("|".join([*GPUS, "dollars"]), screen)
     assert cells_of(screen, "the missing samples, before compression:") == [f"{math.ceil(20 * 9 * 64**2 * 3 / 1e6)} MB"]
 
-    screen = dry_run("bench", "--model=sprites", f"--model={WAN_1_3B.name}", "--limit=2", "--device=cuda")
+    screen = dry_run(
+        "bench", "--model=sprites", f"--model={WAN_1_3B.name}", "--base=sprites", "--limit=2", "--device=cuda"
+    )
     assert cells_of(screen, "sprites") == ["80", "2", "0", "?", "?"]
     assert "sprites would run on cuda" in screen
     assert "together, at least" in screen

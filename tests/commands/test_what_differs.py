@@ -158,8 +158,8 @@ def test_a_report_that_loses_rows_names_a_command_that_shows_them(cli, capfd):
         notes = [line for line in capfd.readouterr().err.splitlines() if "leaves out" in line]
         return shlex.split(notes[0].partition("run: pdmd")[2]) if notes else []
 
-    assert advice_after(1, 2) == advice_after(1, 2, 3) == []
-    for steps, limit, rows in ((1, 2), 2, 3), ((1, 3), 1, 1):  # results on other prompts get their own report
+    assert advice_after(2, 1) == advice_after(3, 2, 1) == []
+    for steps, limit, rows in ((3, 2), 2, 3), ((3, 1), 1, 1):  # results on other prompts get their own report
         command = advice_after(*steps, limit=limit)
         assert len(command[1:]) == rows
         assert cli(*command) == 0

@@ -98,7 +98,8 @@ def check(bench, stock) -> Callable[..., None]:
 
     def run(*options: str, rows: dict[str, dict[str, Any]]) -> None:
         shutil.rmtree("out", ignore_errors=True)
-        bench("--suite=diversity", "--prompts=one.txt", "--seeds=2", "--batch-size=2", *options)
+        base = [f"--base={next(iter(rows))}"] if len(rows) > 1 else []  # a tiny teacher may be the faster model
+        bench("--suite=diversity", "--prompts=one.txt", "--seeds=2", "--batch-size=2", *base, *options)
         assert sorted(rows_in("out")) == sorted(rows)
         for name, settings in rows.items():
             sample = manifest_of(f"out/{name}")[1]

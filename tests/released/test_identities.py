@@ -17,7 +17,7 @@ SHORT = "generator_steps=1 batch=1 prompt_count=2 probe_every=0 ema=0 dtype=floa
 ROUTES = {
     "built-in": "--model sprites --steps 2",
     "pipeline": "--model wan",
-    "pipeline with options": "--model wan --steps 2 --steps 3 --guidance 2 --negative-prompt blurry",
+    "pipeline with options": "--model wan --steps 2 --steps 3 --guidance 2 --negative-prompt blurry --base wan-3-steps",
     "Euler steps": "--model wan --scheduler euler --guidance 0",
     "a LoRA and its base": "--model wan --lora mine.safetensors --lora-strength 0.5 --steps 2 --with-teacher",
     "a public LoRA and its base": "--model wan --lora Wan2.2-Lightning.safetensors --with-teacher",

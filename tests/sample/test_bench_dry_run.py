@@ -90,7 +90,7 @@ def sampled(cli) -> Callable[[str], dict[str, int]]:
         "--model=student --with-teacher --untrained-calls=2 --untrained-solver=pc --untrained-solver=unguided",
         "--model=wan --lora=Wan2.2-Lightning.safetensors --with-teacher --height=16",
         "--model=wan --timesteps=900,500 --scheduler=FlowMatchEulerDiscreteScheduler",
-        f"--model=sd --lora={DMD2} --steps=2 --steps=4",
+        f"--model=sd --lora={DMD2} --steps=4 --steps=2",
         "--model=sd --model=wan-call --scheduler=euler",
         "--model=sd --model=qwen --guidance=4 --steps=2",
     ],

@@ -129,7 +129,11 @@ def planned_models(options: list[str]) -> list[Any]:
         raise Planned(request.models)
 
     try:
-        with patch("pdmd.benchmark.commands.bench._run", stop):
+        # The order of the models is a part of each case, so the faster model may come first.
+        with (
+            patch("pdmd.benchmark.commands.bench._run", stop),
+            patch("pdmd.benchmark.commands.benching.base._check_guess"),
+        ):
             assert pdmd("bench", "--suite=diversity", *options) == 2
     except Planned as planned:
         return list(planned.args[0])

@@ -134,7 +134,7 @@ def test_what_is_no_whole_checkpoint_is_refused(stopped, refused, tmp_path):
     (file,) = stopped.glob("checkpoints/step-000003/*.safetensors")
     content = file.read_bytes()
     file.write_bytes(content[:-1] + bytes([content[-1] ^ 1]))
-    assert "is damaged" in refused("sample", "run")
+    assert "is damaged" in refused("sample", "run/checkpoints/step-000003")
     (stopped / "checkpoints/step-000002" / SUMS).unlink()
     assert "is incomplete" in refused("sample", "run/checkpoints/step-000002")
     shutil.move(stopped / "checkpoints/step-000001", tmp_path)

@@ -61,7 +61,7 @@ def with_base(request: Request, model_names: Mapping[Path, str], is_dry_run: boo
     if request.base is not None:
         request = _with_named_base(request, request.base, model_names)
     elif request.until_decided:
-        request = replace(request, base=request.default_base, is_default_base=True)
+        request = replace(request, base=request.default_base)
     if request.until_decided:
         _check_has_students(request)
     if request.guesses_base and request.certain_base:

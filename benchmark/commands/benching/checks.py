@@ -5,11 +5,15 @@ once. Each check raises UserError.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from typing import TYPE_CHECKING
 
 from pdmd.errors import UserError, check_known, check_number, nearest, warn
 
 from ...suites import ALL, MOTION, SUITES, UNTRAINED_SOLVERS, Suite, get_suite, load_prompts
 from .options import Options
+
+if TYPE_CHECKING:
+    from .old_results import Marks
 
 
 def checked_suites(options: Options) -> list[Suite]:
@@ -140,7 +144,7 @@ def _check_inputs(options: Options, suite: Suite) -> None:
         check_lora(name)
 
 
-def check_models_exist(options: Options, in_memory: Sequence[str] = ()) -> None:
+def check_models_exist(options: Options, in_memory: Sequence[str], marks: Marks) -> None:
     """Raise UserError if a model or a folder of samples does not exist. The models named in `in_memory` are Python
     objects, and have no files to check.
     """
@@ -148,10 +152,12 @@ def check_models_exist(options: Options, in_memory: Sequence[str] = ()) -> None:
 
     for folder in options.media or ():
         if not folder.is_dir():
+            marks.add(media=[folder])
             problem = "it is a file; give a folder" if folder.is_file() else "there is no such folder"
             hint = nearest(folder.name, [path.name for path in folder.parent.glob("[!.]*") if path.is_dir()])
             message = f"--media {folder}: {problem}"
             raise UserError(f"{message}; {hint}" if hint else message)
     for name in options.model or ():
         if name not in in_memory:
-            check_sampled(name)
+            with marks.looking_up([name]):
+                check_sampled(name)

@@ -25,10 +25,11 @@ from .options import Call, Options
 
 if TYPE_CHECKING:
     from ...running.unloaded import LazyModel
+    from .old_results import Marks
 
 
 def find_models(
-    options: Options, call: Call, own_teacher: ModelSource | None, moved_teacher: MovedTeacher | None
+    options: Options, call: Call, own_teacher: ModelSource | None, moved_teacher: MovedTeacher | None, marks: Marks
 ) -> list[ModelSource]:
     """Return the source of each model in `options.model`.
 
@@ -43,7 +44,8 @@ def find_models(
 
     sources = []
     for name in options.model or []:
-        sources.append(call.in_memory.get(name) or _find_model(name, options, own_teacher, moved_teacher))
+        with marks.looking_up([name]):
+            sources.append(call.in_memory.get(name) or _find_model(name, options, own_teacher, moved_teacher))
     check_is_used(moved_teacher, sources)
     warn_of_newer_runs(name for name in options.model or [] if name not in call.in_memory)
     if own_teacher and not any(source.module is own_teacher.module for source in sources):

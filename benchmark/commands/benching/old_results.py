@@ -1,7 +1,8 @@
 """Marks the results that a `pdmd bench` is about to replace as stale, before it loads their models.
 
 A result's name is only certain once its model is loaded. So the command first marks each result that may belong to a
-name on the command line. Once the names are certain, it takes back its marks on the other results.
+name on the command line. Once the names are certain, it takes back its marks on the other results. A mistake in the
+command that shows before any model is loaded leaves no mark.
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ import os
 import re
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from pdmd.errors import UserError, first_line, note, visible
@@ -37,21 +38,22 @@ SWEEP_SUFFIX = re.compile(r"(-strength--?[\d.]+)?(-\d+-steps)?$")
 class Marks:
     """The `folders` whose results a command may replace. Those that were not stale before are `newly_marked`."""
 
+    options: Options
+    suites: Sequence[Suite]
     folders: list[Path] = field(default_factory=list)
     newly_marked: set[Path] = field(default_factory=set)
 
-    def add(self, options: Options, suites: Sequence[Suite]) -> None:
-        """Mark the old results of the models and the folders of samples that the options name."""
+    def add(self, models: Sequence[str] = (), media: Sequence[Path] = ()) -> None:
+        """Mark the old results of these values of --model and --media."""
+        options = replace(self.options, model=list(models), media=list(media))
         is_first_rank = os.environ.get("RANK", "0") == "0"  # a later rank might mark a result that is already new
         if options.action or options.dry_run or not is_first_rank:
             return
-        for folder in _folders_to_replace(options, suites):
+        for folder in _folders_to_replace(options, self.suites):
             self.folders.append(folder)
             if not (folder / STALE).exists():
                 self.newly_marked.add(folder)
             mark_stale(folder)
-        if self.folders and options.json:  # it has the old verdicts
-            remove_output(options.json, NUMBERS)
 
     def keep_only(self, replaced: Collection[Path]) -> None:
         """Take back the marks on all folders but those whose results the command is going to replace."""
@@ -60,19 +62,24 @@ class Marks:
         self.folders = list(replaced)
         self.newly_marked.intersection_update(replaced)
 
+    @contextmanager
+    def looking_up(self, models: Sequence[str]) -> Iterator[None]:
+        """Wrap the search for models, which comes before they are loaded. They stay marked only if it fails."""
+        self.add(models)
+        yield
+        self.keep_only([])
+
 
 @contextmanager
 def marking_stale(options: Options, suites: Sequence[Suite]) -> Iterator[Marks]:
-    """Mark the old results of the command's models, and yield the marks. If the block fails, its error is written into
-    the marks that remain."""
-    marks = Marks()
-    marks.add(options, suites)
+    """Yield the marks of a command. If the block fails, its error is written into those that remain."""
+    marks = Marks(options, suites)
     try:
         yield marks
     except Exception as error:
         for folder in marks.folders:
-            if (folder / STALE).is_file():
-                _record_failure(folder, error, options.has_several_rows)
+            if (folder / STALE).is_file() and not options.dry_run:
+                _record_failure(folder, error, options)
         raise
     marks.keep_only([])
 
@@ -142,12 +149,14 @@ def _is_of_model(name: str, recorded_path: Path, model: str, options: Options) -
     return any(place in typed for place in places)
 
 
-def _record_failure(folder: Path, error: Exception, is_joint: bool) -> None:
-    """Write an error into a folder's mark, and delete the joint report with its old verdict. A failure only gives a
-    note."""
+def _record_failure(folder: Path, error: Exception, options: Options) -> None:
+    """Write an error into a folder's mark, and delete the joint report and --json, which have its old verdict. A
+    failure only gives a note."""
     try:
         (folder / STALE).write_text(f"{visible(without_folders(first_line(error)))}\n", "utf-8")
-        if is_joint:
+        if options.has_several_rows:
             remove_joint_report(folder / "result.json")
+        if options.json:
+            remove_output(options.json, NUMBERS)
     except (UserError, OSError) as failure:
         note(f"{folder} and its reports are from an earlier run: {failure}")

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from pdmd import teachers
 from pdmd.errors import UserError, check_number, note, visible
@@ -24,6 +24,9 @@ from ...running.ignored_options import Case, warn_of_ignored
 from ...suites import MIXTURE, UNCONDITIONAL
 from . import ignored
 from .options import Options
+
+if TYPE_CHECKING:
+    from .old_results import Marks
 
 #: The options that only make sense for models with prompts.
 PROMPT_OPTIONS = (
@@ -47,7 +50,7 @@ class Measured:
 
 
 @ordinary_modes()
-def bench_unconditional(options: Options, sources: Sequence[ModelSource]) -> Measured:
+def bench_unconditional(options: Options, sources: Sequence[ModelSource], marks: Marks) -> Measured:
     """Compare unconditional models with their teacher, print the answer and write the reports."""
     from ... import features
     from ...features.without import check_keeps_dinov2
@@ -75,6 +78,7 @@ def bench_unconditional(options: Options, sources: Sequence[ModelSource]) -> Mea
     encoder = features.load("dinov2", weights, options.device, fetch=True)  # nothing can be measured without it
     images = options.limit or unconditional.IMAGES
     batch_size = options.batch_size or BATCH_SIZE
+    marks.add(options.model or ())
     comparison = unconditional.bench(
         sources, encoder, compute, out, images, options.last_steps, batch_size, options.quiet
     )
@@ -88,7 +92,7 @@ def bench_unconditional(options: Options, sources: Sequence[ModelSource]) -> Mea
 
 
 @ordinary_modes()
-def bench_mixtures(options: Options, sources: Sequence[ModelSource]) -> Measured:
+def bench_mixtures(options: Options, sources: Sequence[ModelSource], marks: Marks) -> Measured:
     """Measure students of the teacher `mixture`, and save a result for each model. Print each model's share of samples
     in the wrong mode, and plot the weights of the modes. The returned numbers are keyed by model name."""
     from pdmd.sample import load_model, load_source, modes
@@ -101,6 +105,7 @@ def bench_mixtures(options: Options, sources: Sequence[ModelSource]) -> Measured
 
     # Load the models. With --with-teacher, --steps is meant for the teacher that is added.
     steps = None if options.with_teacher else options.last_steps
+    marks.add(options.model or ())
     models = []
     for source in sources:
         models.append(load_source(source.with_options(steps=steps)))
