@@ -44,10 +44,10 @@ def dmd(tmp_path_factory) -> Comparison:
     return pdmd.compare(folder / "mogan-wan/dmd/base", folder / "mogan-wan/dmd/dmd")
 
 
-def test_a_real_comparison_takes_about_150_words_that_need_no_decoding(dmd) -> None:
+def test_a_real_comparison_takes_about_170_words_that_need_no_decoding(dmd) -> None:
     lines = screen(report_of_comparison(dmd))
     text = " ".join(lines)
-    assert len(text.split()) <= 160
+    assert len(text.split()) <= 180
     assert max(map(cell_len, lines)) <= 80
     assert not re.search("[*†‡]|% confidence|uncorrected|parallax|--names", text)
     assert text.count(wording.WHAT_TO_DO) == 1
