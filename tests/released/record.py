@@ -2,8 +2,8 @@
 
     python -m tests.released.record [--again]
 
-VERSION.tar.gz gets the samples of store.py. VERSION.txt gets a line for each file, key and format number of those
-samples. It has no measured values, so it is the same on every machine.
+The samples of store.py are archived (archives.py). VERSION.txt gets a line for each file, key and format number of
+those samples. It has no measured values, so it is the same on every machine.
 """
 
 from __future__ import annotations
@@ -12,7 +12,6 @@ import argparse
 import json
 import os
 import re
-import tarfile
 from collections.abc import Iterator
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -22,13 +21,12 @@ from xml.etree import ElementTree
 import numpy as np
 from safetensors import safe_open
 
-from pdmd.version import __version__, version_numbers
+from pdmd.version import __version__
 from tests.released import store
+from tests.released.archives import pack
 
 COMMAND = "python -m tests.released.record"
-RECORD, ARCHIVE = (Path(__file__).with_name(f"{__version__}.{ending}") for ending in ("txt", "tar.gz"))
-#: The archives of all releases, the oldest first.
-ARCHIVES = sorted(ARCHIVE.parent.glob("*.tar.gz"), key=lambda path: version_numbers(path.name))
+RECORD, ARCHIVE = (Path(__file__).with_name(f"{__version__}.{ending}") for ending in ("txt", "sha256"))
 #: A version such as 0.15.0.dev0 is still changing. It gets no record, because every archive stays in git's history.
 IN_DEVELOPMENT = ".dev" in __version__
 #: The keys whose values are the numbers of formats.
@@ -119,9 +117,7 @@ def main() -> None:
         # As in the tests, the weights that this machine has must not add metrics.
         os.environ.update(HF_HUB_OFFLINE="1", HF_HUB_CACHE=caches, TORCH_HOME=caches, PDMD_CACHE=caches)
         lines = today(Path(folder))
-        with tarfile.open(ARCHIVE, "w:gz") as archive:
-            for path in sorted(Path(folder).iterdir()):
-                archive.add(path, path.name)
+        pack(Path(folder), ARCHIVE)
     RECORD.write_text("".join(f"{line}\n" for line in sorted(lines)), encoding="utf-8")
     print(f"recorded {ARCHIVE} and {RECORD.name}")
 

@@ -1,7 +1,7 @@
 """What earlier versions stored opens whole, and gives the numbers and pictures that it gave then.
 
-Each VERSION.tar.gz has a small sample of every kind, made by store.py. Two commits called themselves 0.4.0; its sample
-is that of the first, 8c2a168.
+Each release's archive has a small sample of every kind, made by store.py. Two commits called themselves 0.4.0; its
+sample is that of the first, 8c2a168.
 """
 
 from __future__ import annotations
@@ -10,7 +10,6 @@ import csv
 import dataclasses
 import json
 import re
-import tarfile
 import xml.etree.ElementTree as ElementTree
 from pathlib import Path
 
@@ -24,7 +23,7 @@ from pdmd.benchmark.suites import SUITES, load_prompts
 from pdmd.config import Config, make_config
 from pdmd.media import read_video
 from pdmd.teachers.sources.run_layout import newest_checkpoint
-from tests.released.record import ARCHIVES
+from tests.released.archives import ARCHIVES, unpack
 from tests.released.store import counting_trainer, module_teacher
 
 pytestmark = pytest.mark.integration
@@ -38,11 +37,10 @@ WITH_A_SUBCLASS = ARCHIVES[7:]  # from version 0.8.0 on
 WITH_AN_EARLY_STOP = ARCHIVES[9:]  # from version 0.10.0 on
 
 
-@pytest.fixture(params=ARCHIVES, ids=lambda path: path.name.removesuffix(".tar.gz"))
+@pytest.fixture(params=ARCHIVES, ids=lambda path: path.stem)
 def stored(request, tmp_path) -> Path:
     """A folder with a version's samples."""
-    with tarfile.open(request.param) as archive:
-        archive.extractall(tmp_path)
+    unpack(request.param, tmp_path)
     adapters = tmp_path / "lora" / "student.json"
     student = content(adapters)
     student["lora"]["base"] = str(tmp_path / "teacher")  # it was stored with its path on another machine
@@ -151,7 +149,7 @@ def test_first_frames_are_used(stored):
     assert [frame.path.suffix for frame in frames if frame] == [".png", ".png"]
 
 
-@pytest.mark.parametrize("stored", WITH_A_UNET, indirect=True, ids=lambda path: path.name.removesuffix(".tar.gz"))
+@pytest.mark.parametrize("stored", WITH_A_UNET, indirect=True, ids=lambda path: path.stem)
 def test_the_run_of_a_unet_draws_the_same_picture_and_continues(stored, cli):
     assert cli("sample", "unet-run", "--seed", "3", "--out", "now.png") == 0
     now, then = (read_video(stored / name).frames.astype(float) for name in ("now.png", "unet-run.png"))
@@ -160,7 +158,7 @@ def test_the_run_of_a_unet_draws_the_same_picture_and_continues(stored, cli):
     assert (stored / "unet-run/student-000002").is_dir()
 
 
-@pytest.mark.parametrize("stored", WITH_A_MODULE, indirect=True, ids=lambda path: path.name.removesuffix(".tar.gz"))
+@pytest.mark.parametrize("stored", WITH_A_MODULE, indirect=True, ids=lambda path: path.stem)
 def test_the_run_of_a_module_draws_the_same_picture_and_continues(stored):
     now = pdmd.load_student(stored / "module-run", module_teacher()).generate([""], [3])[0].astype(float)
     assert np.abs(now - read_video(stored / "module-run.png").frames).mean() < 1  # of 255 levels
@@ -168,7 +166,7 @@ def test_the_run_of_a_module_draws_the_same_picture_and_continues(stored):
     assert (stored / "module-run/student-000002").is_dir()
 
 
-@pytest.mark.parametrize("stored", WITH_A_SUBCLASS, indirect=True, ids=lambda path: path.name.removesuffix(".tar.gz"))
+@pytest.mark.parametrize("stored", WITH_A_SUBCLASS, indirect=True, ids=lambda path: path.stem)
 def test_the_run_of_a_subclass_continues_with_its_state(stored):
     pdmd.distill(
         module_teacher(), out=stored / "subclass-run", trainer=counting_trainer(), generator_steps=3, quiet=True
@@ -177,16 +175,14 @@ def test_the_run_of_a_subclass_continues_with_its_state(stored):
     assert (row["count"], row["lr"]) == pytest.approx((3, 0.1 / 6))
 
 
-@pytest.mark.parametrize("stored", WITH_PANS, indirect=True, ids=lambda path: path.name.removesuffix(".tar.gz"))
+@pytest.mark.parametrize("stored", WITH_PANS, indirect=True, ids=lambda path: path.stem)
 def test_a_student_of_pans_draws_the_same_picture(stored):
     """Its folder has no code, so this fails if the built-in teacher or its decoder changes."""
     now = pdmd.load_student(stored / "pans-run").generate(["dunes"], [3])[0, :1].astype(float)
     assert np.abs(now - read_video(stored / "pans-run.png").frames).mean() < 1  # of 255 levels
 
 
-@pytest.mark.parametrize(
-    "stored", WITH_AN_EARLY_STOP, indirect=True, ids=lambda path: path.name.removesuffix(".tar.gz")
-)
+@pytest.mark.parametrize("stored", WITH_AN_EARLY_STOP, indirect=True, ids=lambda path: path.stem)
 def test_a_result_that_stopped_early_keeps_its_round(stored, cli, capsys):
     assert cli("compare", stored / "early/pans", stored / "early/pans-run") == 1
     assert "FAILED after 16 of 20 prompts" in capsys.readouterr().out

@@ -9,6 +9,7 @@ from pdmd.benchmark.metrics.table import DIS, METRICS
 from pdmd.benchmark.upgrade.results import has_unescaped_cells
 from pdmd.version import __version__, version_numbers
 from tests.released import record
+from tests.released.archives import ARCHIVES
 
 ADVICE = f"""pdmd stores something else than version {__version__} did. Raise the version in pdmd/version.py,
 and end it in .dev0 until it is released (CONTRIBUTING.md)."""
@@ -40,7 +41,7 @@ def by_column(lines: set[str]) -> set[str]:
 
 def check_that_nothing_stored_is_gone(folder: Path) -> None:
     """A version in development may add files and keys to those of the last release, but it may drop only MIGRATED."""
-    release = record.ARCHIVES[-1].name.removesuffix(".tar.gz")
+    release = ARCHIVES[-1].stem
     assert version_numbers(__version__) > version_numbers(release)
     lines = record.RECORD.with_name(f"{release}.txt").read_text(encoding="utf-8").splitlines()
     stored = {line.replace(release, __version__) for line in lines if line.startswith("stores ")}
@@ -86,7 +87,7 @@ def test_keys_and_format_numbers_count_and_measured_values_do_not(tmp_path):
 
 def test_the_archives_are_in_the_order_of_their_releases() -> None:
     """Tests choose archives by position, and as text 0.10.0 sorts before 0.2.0."""
-    assert [archive.name for archive in record.ARCHIVES[8:10]] == ["0.9.0.tar.gz", "0.10.0.tar.gz"]
+    assert [archive.stem for archive in ARCHIVES[8:10]] == ["0.9.0", "0.10.0"]
 
 
 def test_a_result_of_version_0_10_is_not_read_as_one_of_version_0_1() -> None:
