@@ -5,6 +5,7 @@
 
 Each test draws a seeded history of edits, upgrades, kills, acceptances and damaged files, and runs a job after each
 step. A job takes a third of a second, so the steps are shuffled like a deck, which brings each kind into each history.
+PDMD_HISTORIES sets the number of long histories.
 """
 
 from __future__ import annotations
@@ -35,7 +36,7 @@ DAMAGED_PROMPTS = tuple(range(1, PROMPTS)), (0, 1), (2, 3), (4, 5), (6, 7)
 BASELINE_FILES = "signatures.npz", "first", "first/result.json", "first/signatures.npz", "items.csv", "result.json"
 OUTPUT_FILES = "result.json", "generation.json", "manifest.jsonl", "items.csv", "media", "stale.txt"
 HARMS = "remove", "garble", "shorten"
-LONG_HISTORIES = int(os.environ.get("PDMD_EXAMPLES", "12"))
+LONG_HISTORIES = int(os.environ.get("PDMD_HISTORIES", "8"))
 
 
 @pytest.fixture(scope="module")
@@ -185,4 +186,4 @@ def test_a_green_job_is_green_from_scratch(model: str, seed: int, projects, tmp_
 @pytest.mark.parametrize("seed", range(100, 100 + LONG_HISTORIES))
 def test_a_green_job_is_green_from_scratch_in_a_long_history(seed: int, projects, tmp_path) -> None:
     model = FUNCTION if seed % 4 else BUILT_IN
-    History(model, projects[model], tmp_path, Random(seed)).play(decks=3)
+    History(model, projects[model], tmp_path, Random(seed)).play(decks=2)

@@ -182,7 +182,7 @@ def test_sana_sprint(hub, bench, tmp_path):
     folder = stock_pipelines.save(stock_pipelines.sana_sprint, tmp_path / "sana")
     hub_id = "Efficient-Large-Model/Sana_Sprint_1.6B_1024px_diffusers"
     hub.publish(hub_id, folder)
-    out, name = bench("diversity", "--model", hub_id, "--steps=2", "--steps=4"), Path(hub_id).name
+    out, name = bench("diversity", "--model", hub_id, "--steps=4", "--steps=2"), Path(hub_id).name
     small = IMAGE | stock_pipelines.SHORT_PROMPTS | {"use_resolution_binning": False}
     check(out / f"{name}-2-steps", called(load(folder), **small), calls=2)
     four_steps = called(load(folder), **small, num_inference_steps=4, intermediate_timesteps=None)
