@@ -277,7 +277,8 @@ def test_only_levels_that_were_shifted_have_a_new_identity(keys, is_corrected, r
 @pytest.mark.parametrize("sweep", [(2, 4), (4, 2)])
 def test_each_row_of_a_sweep_is_the_option_alone(sweep, in_models, bench, route_models, capfd) -> None:
     """DMD2's official timesteps are only for four steps."""
-    out = bench("diversity", "--model=sd", f"--lora={DMD2}", "--seeds=2", *(f"--steps={steps}" for steps in sweep))
+    options = [*(f"--steps={steps}" for steps in sweep), "--base=sd-dmd2_sdxl_4step-4-steps"]
+    out = bench("diversity", "--model=sd", f"--lora={DMD2}", "--seeds=2", *options)
     printed = capfd.readouterr().err
     for steps in sweep:
         alone = load_model(route_models / "sd", steps, lora=str(route_models / DMD2))
