@@ -20,6 +20,9 @@ from pdmd.errors import UserError
 from pdmd.io.files import write_atomically, write_bytes
 
 AVX512 = 256  # OpenCV's CPU_AVX512_SKX, which its Python does not name
+#: FFmpeg's numbers for the colour matrix and range with which PyAV converts RGB to YUV. A file has to state them, since
+#: players assume BT.709 from 720p on.
+BT601, LIMITED_RANGE = 6, 1
 
 
 @dataclass(frozen=True)
@@ -113,6 +116,8 @@ def encode_video(path: Path, frames: Iterable[np.ndarray], fps: float | Fraction
             context = stream.codec_context
             context.width, context.height, context.pix_fmt = width, height, encoder.pix_fmt
             context.options = {**encoder.options}
+            if encoder.pix_fmt.startswith("yuv"):
+                context.colorspace, context.color_range = BT601, LIMITED_RANGE
             for frame in chain([first], remaining):
                 container.mux(stream.encode(av.VideoFrame.from_ndarray(np.ascontiguousarray(frame), format="rgb24")))
             container.mux(stream.encode())  # flushes the frames that the encoder still holds

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from fractions import Fraction
 
+import av
 import numpy as np
 import pytest
 from PIL import ExifTags, Image
@@ -28,6 +29,15 @@ def test_a_video_keeps_frames_size_fps_and_quality(clip, tmp_path, fps: float, e
     luma = (read.frames.astype(float) - clip) @ (0.299, 0.587, 0.114)
     assert np.mean(luma**2) < 255**2 / 10**4  # 40 dB; chroma is halved in size and worse
     assert [p.name for p in tmp_path.iterdir()] == ["a.mp4"]
+
+
+def test_a_clip_states_the_colours_in_which_it_was_written(tmp_path) -> None:
+    """In BT.601 with the limited range, pure green has the luma 145. In BT.709 it has 173."""
+    media.write_video(tmp_path / "a.mp4", np.full((2, 720, 1280, 3), (0, 255, 0), np.uint8), 8)
+    with av.open(tmp_path / "a.mp4") as container:
+        frame = next(container.decode(video=0))
+    assert (frame.colorspace, frame.color_range) == (6, 1)  # FFmpeg's AVCOL_SPC_SMPTE170M and AVCOL_RANGE_MPEG
+    assert frame.to_ndarray()[0, 0] == pytest.approx(145, abs=1)
 
 
 def test_the_same_frames_give_the_same_bytes(tmp_path) -> None:
