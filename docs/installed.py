@@ -25,6 +25,10 @@ LINK = re.compile(
 
 
 class BuildWithManual(build_py):
+    def finalize_options(self) -> None:
+        super().finalize_options()
+        self.packages = [name for name in self.packages if name != "pdmd.docs.live"]  # it builds the website
+
     def run(self) -> None:
         super().run()
         if not self.editable_mode:

@@ -32,7 +32,6 @@ setup(
         "all": [line for name, line in requirements.items() if name not in {*for_comparing, OPENCV, *OCR}],
     },
     entry_points={"console_scripts": [f"{name} = {target}" for name, target in project["scripts"].items()]},
-    packages=layout["packages"],
     package_dir={package: f"../{folder}" for package, folder in layout["package-dir"].items()},
     # pyproject.toml calls every package "*", and setup() calls it "".
     package_data={package.strip("*"): files for package, files in layout["package-data"].items()},

@@ -103,6 +103,24 @@ def test_a_transient_error_is_retried(server, fault, tmp_path, monkeypatch, caps
     assert f"cannot get {server.url}" in capsys.readouterr().err
 
 
+def asking_to_wait(value: str) -> bytes:
+    return f"HTTP/1.1 429 Too Many Requests\r\nRetry-After: {value}\r\n\r\n".encode()
+
+
+@pytest.mark.parametrize(("asked", "waited"), [("120", 120), ("0", PAUSES[0]), ("soon", PAUSES[0])])
+def test_a_download_waits_as_long_as_the_server_asks(server, pauses, asked, waited, tmp_path) -> None:
+    server.faults = [asking_to_wait(asked)]
+    download_file(server.url, tmp_path / "net.pth", HASH)
+    assert pauses == [waited]
+
+
+def test_a_wait_of_an_hour_is_left_to_the_user(server, pauses, tmp_path) -> None:
+    server.faults = [asking_to_wait("3600")]
+    with pytest.raises(UserError, match=r"net\.pth: HTTP Error 429.*try again in 3600 s$"):
+        download_file(server.url, tmp_path / "net.pth", HASH)
+    assert not pauses
+
+
 def test_the_retries_end_and_leave_no_file(server, pauses, tmp_path) -> None:
     server.faults = [CUT] * 99
     with pytest.raises(DownloadError, match=rf"net\.pth: .* broke \(after 10 of {len(CONTENT)} bytes.* try again$"):

@@ -43,7 +43,7 @@ def test_wheel_holds_every_file_and_no_generic_top_level_name(wheel: Path) -> No
     expected = expected_files()
     assert {"pdmd/py.typed", "pdmd/benchmark/__init__.py", "pdmd/prompts/sprites/motion.jsonl"} <= expected
     missing = sorted(expected - names)
-    assert not missing, f"not in the wheel, see packages and package-data in pyproject.toml: {missing}"
+    assert not missing, f"not in the wheel, see package-data in pyproject.toml: {missing}"
     (info,) = {name.split("/")[0] for name in names} - {"pdmd"}  # neither benchmark nor prompts nor tests
     assert info.endswith(".dist-info")
     assert f"{info}/licenses/LICENSE" in names

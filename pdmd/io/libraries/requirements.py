@@ -43,6 +43,7 @@ FLOORS = {
     "jinja2": "3.1",
     "pyyaml": "6.0.3",
     "filelock": "3.30",  # the first with lock_descriptor
+    "urllib3": "2.5",
 }
 
 

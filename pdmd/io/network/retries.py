@@ -6,13 +6,17 @@ servers, and the search for the files of a mirror that does not list them.
 
 from __future__ import annotations
 
+import math
 import time
 from collections.abc import Callable
+from contextlib import suppress
 
 from pdmd.errors import causes, first_line, print_message
 
 #: The seconds to wait before each retry.
 PAUSES = 1, 3, 9
+#: If a server asks for a longer wait than this, in seconds, the request fails at once.
+LONGEST_WAIT = 600
 TRANSIENT_STATUSES = 408, 429, 500, 502, 503, 504
 BROKEN_CONNECTIONS = TimeoutError, ConnectionResetError, ConnectionAbortedError, BrokenPipeError
 #: How http.client, ssl and httpx report a connection that ended early. They are known by name, because the hub's HTTP
@@ -21,16 +25,36 @@ EARLY_ENDS = "IncompleteRead", "SSLEOFError", "RemoteProtocolError"
 
 
 def with_retries[Answer](request: Callable[[], Answer]) -> Answer:
-    """Return the result of `request`, which is repeated after each of the PAUSES as long as it fails transiently."""
+    """Return the result of `request`, which is repeated after each of the PAUSES as long as it fails transiently.
+
+    A pause is longer if the server asks for that.
+    """
     for pause in PAUSES:
         try:
             return request()
         except Exception as error:  # each HTTP client has its own classes
             if not is_transient(error):
                 raise
-            print_message(f"{first_line(error)}; retrying in {pause} s")
-        time.sleep(pause)
+            wait = max(pause, _asked_wait(error))
+            if wait > LONGEST_WAIT:
+                error.args = (f"{first_line(error)}; the server asks to wait, so try again in {wait} s",)
+                raise
+            print_message(f"{first_line(error)}; retrying in {wait} s")
+        time.sleep(wait)
     return request()
+
+
+def _asked_wait(error: BaseException) -> int:
+    """Return the seconds that the server asks for in its header Retry-After, or 0."""
+    from urllib3.exceptions import InvalidHeader  # slow to import
+    from urllib3.util import Retry
+
+    for cause in causes(error):
+        answer = getattr(cause, "response", cause)  # urllib's error is its own answer
+        if asked := getattr(answer, "headers", {}).get("Retry-After"):
+            with suppress(InvalidHeader):
+                return math.ceil(Retry().parse_retry_after(asked))
+    return 0
 
 
 def is_transient(error: BaseException) -> bool:
