@@ -26,7 +26,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any
+from typing import Any, get_type_hints
 
 from pdmd.config.habits import hint_for_setting
 from pdmd.config.recipes import DEFAULT_METHOD, FOR_IMAGES, Recipe, find_recipe
@@ -438,7 +438,7 @@ def parse_override(text: str) -> tuple[str, Any]:
         return key, parse_toml(f"v = {value}")["v"]
     except ValueError:
         # A text setting needs no quotes. The value of an unknown key stays text too, since the key is refused later.
-        is_text = key not in Config.__annotations__ or Config.__annotations__[key].startswith("str")
+        is_text = get_type_hints(Config).get(key, str) in (str, str | None)
         return key, value if is_text else _python_value(value)
 
 

@@ -48,7 +48,7 @@ def test_the_reference_has_every_function_with_its_arguments_and_defaults():
 
 
 def test_the_public_names_of_the_reference_exist():
-    """Users' programs import them."""
+    """Users' programs import them, and their editors and notebooks ask for the signatures."""
     section = (ROOT / "docs" / "api.md").read_text(encoding="utf-8").partition("## Other public names")[2]
     rows = re.findall(r"^\| (`.*) \| (.*) \|$", section, re.MULTILINE)
     assert rows
@@ -57,6 +57,11 @@ def test_the_public_names_of_the_reference_exist():
             module = import_module(f"pdmd.{path}")
             names = module.__all__ if "`__all__`" in listed else re.findall(r"`(\w+)`", listed)
             assert [name for name in names if not hasattr(module, name)] == [], path
+            for name in names:
+                public = getattr(module, name)
+                members = vars(public).values() if inspect.isclass(public) else [public]
+                for function in filter(inspect.isfunction, members):
+                    inspect.signature(function)  # raises NameError for a type that is imported late
 
 
 def anchors(page: Path) -> set[str]:
