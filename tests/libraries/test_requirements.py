@@ -172,13 +172,13 @@ def test_a_comparison_names_the_libraries_that_differ(tmp_path, cli, capsys) -> 
 
 
 @pytest.mark.integration
-def test_samples_of_another_version_are_not_reused_in_silence(tmp_path, cli, capsys) -> None:
+def test_samples_of_another_version_are_made_anew(tmp_path, cli, capsys) -> None:
     bench = "bench", "--suite=motion", "--model=pans", "--steps=1", "--limit=1", "--out=out", "--quiet"
     assert cli(*bench) == 0
     file = tmp_path / "out/pans/result.json"
     file.write_text(file.read_text().replace(f'"torch": "{installed.version_of("torch")}"', '"torch": "2.9.0"'))
     assert cli(*bench) == 0
-    assert capsys.readouterr().err.count("has samples from torch 2.9.0, which are reused") == 1
+    assert capsys.readouterr().err.count("from another version of torch; they are now in out/pans/earlier") == 1
 
 
 OWN_CODE = """
