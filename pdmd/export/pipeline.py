@@ -112,14 +112,16 @@ def as_copy(source: ModelSource, format_is_stated: bool) -> Export:
 class Expert:
     """Where one of a student's transformers is on the disk.
 
-    folder     its full weights, or those of its base model
-    loras      the LoRA files to merge into these weights, in order
-    is_merged  whether an earlier export has merged a LoRA into the folder's weights
+    architecture  its class in diffusers
+    folder        its full weights, or those of its base model
+    loras         the LoRA files to merge into these weights, in order
+    is_merged     whether an earlier export has merged a LoRA into the folder's weights
 
     Weights that include a LoRA, whether it was merged earlier or is merged now, are rounded to bfloat16 stochastically.
     Rounding to the nearest value would undo the LoRA's small changes.
     """
 
+    architecture: Any
     folder: Path
     loras: Sequence[Path] = ()
     is_merged: bool = False
@@ -130,7 +132,7 @@ class Expert:
         The memory holds one shard, the LoRA files, and three float32 copies of the largest weight. Stochastic rounding
         takes two more copies.
         """
-        weights = in_dtype(empty_network(self.folder), getattr(torch, dtype)).state_dict()
+        weights = in_dtype(empty_network(self.architecture, self.folder), getattr(torch, dtype)).state_dict()
         shard_bytes = []
         for names in _split_into_shards(weights).filename_to_tensors.values():
             shard_bytes.append(sum(weights[name].nbytes for name in names))
@@ -147,7 +149,7 @@ class Expert:
         not fit together.
         """
         try:
-            net: Any = in_dtype(empty_network(self.folder), getattr(torch, compute.dtype))
+            net: Any = in_dtype(empty_network(self.architecture, self.folder), getattr(torch, compute.dtype))
             weights = net.state_dict()  # they have shapes and dtypes, but no values
             read = _weight_reader(net, self.folder)
             changes = [read_change(file, weights) for file in self.loras]
@@ -185,7 +187,8 @@ def _find_expert(source: ModelSource, number: int, teacher: PipelineTeacher) -> 
         return replace(base, loras=[*base.loras, source.folder / student.lora.files[number]])
     full_student = source.pipeline.student  # None if the full weights are a teacher's
     folder = teacher.pipeline_files.path / teacher.expert_names(number + 1)[number]
-    return Expert(folder, is_merged=bool(full_student and full_student.teacher.get(MERGED)))
+    is_merged = bool(full_student and full_student.teacher.get(MERGED))
+    return Expert(type(teacher.experts[0]), folder, is_merged=is_merged)
 
 
 def _split_into_shards(weights: dict[str, Tensor]) -> Any:

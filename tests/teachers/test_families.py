@@ -311,7 +311,6 @@ INDEX, OWN = "model_index.json", "pdmd.json"
 BAD = {
     "family": ("wan2.1", INDEX, {"_class_name": "OwnPipeline"}, "OwnPipeline, which the installed diffusers does not"),
     "no class": ("wan2.1", INDEX, {"_class_name": None}, "names no pipeline class"),
-    "no boundary": ("wan2.2", INDEX, {"boundary_ratio": None}, "together with boundary_ratio"),
     "setting": ("wan2.1", OWN, {"hight": 32}, "unknown key 'hight'; did you mean 'height'"),
     "kind": ("wan2.1", OWN, {"frames": "five"}, "frames = 'five' is not a whole number"),
     "size": ("wan2.1", OWN, {"height": 40}, "40 x 48 pixels are not multiples of 16"),

@@ -73,7 +73,7 @@ def test_a_folder_that_does_not_say_enough_has_no_outline(here) -> None:
 def test_an_option_whose_value_is_a_list_is_no_part(here) -> None:
     index = {"_class_name": "X", "vae": ["diffusers", "AutoencoderKL"], "unet": [None, None], "layers": [2, 5]}
     (here / "model_index.json").write_text(json.dumps(index))
-    files = find_model(str(here)).files
+    files = PipelineFolder.read(here)
     assert (list(files.parts), files.options) == (["vae"], {"layers": [2, 5]})
 
 

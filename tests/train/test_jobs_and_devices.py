@@ -19,7 +19,6 @@ from pdmd.io.console import command
 from pdmd.teachers import Compute
 from pdmd.teachers.load import load_teacher
 from pdmd.teachers.runtime import runner
-from pdmd.teachers.sources.pipeline_folder import PipelineFolder
 from pdmd.train.memory import estimate, sizes
 from pdmd.train.networks import start_weights
 from pdmd.train.preparation import prepare
@@ -131,13 +130,12 @@ def test_a_models_files_cannot_ask_for_a_kernel_from_the_hub(refused, wan_folder
     folder = shutil.copytree(wan_folder, tmp_path / "wan")
     file = folder / "text_encoder" / "config.json"
     file.write_text(json.dumps(json.loads(file.read_text()) | {"attn_implementation": kernel}))
-    assert sizes.find_size(str(folder)).encoder
     assert f"runs {kernel} from the hub" in refused("train", "--teacher", folder, "--dry-run")
     assert f"runs {kernel} from the hub" in refused("train", "--teacher", folder)
     assert f"runs {kernel} from the hub" in refused("sample", folder, "--prompt=a circle", "--out=clip.mp4")
     for consent in "YES", "1", "true":  # as transformers reads it
         monkeypatch.setenv("USE_HUB_KERNELS", consent)
-        PipelineFolder.read(folder).check_classes("wan")
+        assert sizes.find_size(str(folder)).encoder
 
 
 @pytest.mark.parametrize(("stated", "expected"), [({}, "NO"), ({"USE_HUB_KERNELS": "YES"}, "YES")])

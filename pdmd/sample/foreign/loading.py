@@ -22,7 +22,7 @@ from diffusers.models.autoencoders.vae import DiagonalGaussianDistribution
 from torch import Tensor, nn
 from torch.utils._pytree import tree_map, tree_map_only
 
-from pdmd.errors import UserError, explained, without_logged_warnings
+from pdmd.errors import explained, without_logged_warnings
 from pdmd.io.checksums import cached_sha256, json_sha256
 from pdmd.io.console.once import log_once_per_command
 from pdmd.io.libraries.differences import dtype_option, todays_tokenizer_name
@@ -52,9 +52,6 @@ def whole_pipeline(files: PipelineFolder, pipeline_type: Any, dtype: torch.dtype
     ready_parts: dict[str, Any] = {}  # the parts that diffusers is given, and so does not load itself
     if SAFETY_CHECKER in files.parts and SAFETY_CHECKER in pipeline_type._optional_components:
         ready_parts[SAFETY_CHECKER] = None
-    lacking = [part for part in files.lacking(weights=False) if part not in ready_parts]
-    if lacking:
-        raise UserError(f"{name} lacks {', '.join(lacking)}, which its model_index.json names")
     with explained(f"cannot load {name} as a {files.class_name}"):
         for part, (library, class_name) in files.parts.items():
             if library == "transformers" and model_class(class_name) and part not in ready_parts:

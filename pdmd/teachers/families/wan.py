@@ -66,11 +66,10 @@ class Wan(PipelineTeacher):
     def __init__(self, pipeline: Any, name: str, folder: Path, settings: Settings) -> None:
         """Raises UserError if the pipeline's parts do not fit together, or do not fit the size in the settings."""
         boundary = pipeline.config.boundary_ratio
-        has_boundary = boundary is not None
-        if pipeline.transformer is None or (pipeline.transformer_2 is not None) != has_boundary:
-            raise UserError(f"{folder}: needs a transformer, and transformer_2 together with boundary_ratio or neither")
+        if pipeline.transformer is None:
+            raise UserError(f"{folder} has no transformer for high noise; give the whole model")
         experts = [net for net in (pipeline.transformer, pipeline.transformer_2) if net is not None]
-        bounds = [boundary] if has_boundary else []
+        bounds = [] if boundary is None else [boundary]
         super().__init__(pipeline, name, folder, settings, experts, bounds)
         _check_experts(pipeline, experts, self.conditioning_channels, folder)
         # The side of a token in pixels. The height and width must be multiples of it.

@@ -49,6 +49,7 @@ from pdmd.teachers.sources.built_in import (
     is_built_in,
 )
 from pdmd.teachers.sources.download import small_files
+from pdmd.teachers.sources.folder_checks import check_parts, check_weights
 from pdmd.teachers.sources.kinds import TAKES_IMAGE, is_variance_preserving, length_argument, pipeline_class
 from pdmd.teachers.sources.lora_files import check_lora
 from pdmd.teachers.sources.model_files import (
@@ -90,14 +91,15 @@ BLUEPRINT_FILES = ("transformer/config.json", "vae/config.json", SCHEDULER_CONFI
 # From a name to a ModelSource
 
 
-def find_model(name: str, pin: str = "", module: FlowModel | None = None) -> ModelSource:
-    """Resolve a built-in name, a folder, a run, a single file or a hub id.
+def find_model(name: str, pin: str = "", module: FlowModel | None = None, sha256: object = None) -> ModelSource:
+    """Resolve a built-in name, a folder, a run, a single file or a hub id, and check the model's folder.
 
-    If the model is on the hub, its small files are downloaded. `pin` is the commit that a run or a student has recorded
-    for the model. The student of a user's own module needs that `module`, since its folder has no code.
+    If the model is on the hub, its small files are downloaded. `pin` and `sha256` are the commit and the checksum that
+    a run or a student has recorded for the model. The student of a user's own module needs that `module`, since its
+    folder has no code.
 
-    Raises UserError if there is no such model, if a small file is damaged, or if the hub fails while the cache lacks
-    the model. It also refuses training checkpoints and unfinished runs; `find_trained` resolves those.
+    Raises UserError if there is no such model, if its folder is damaged, or if the hub fails while the cache lacks the
+    model. It also refuses training checkpoints and unfinished runs; `find_trained` resolves those.
     """
     check_name(name)
     if alias := read_alias(name):
@@ -110,6 +112,7 @@ def find_model(name: str, pin: str = "", module: FlowModel | None = None) -> Mod
         teacher = _built_in_module(source.student.teacher["domain"])
         source = replace(source, module=teacher.module, settings=teacher.settings)
     _require_libraries(source)
+    _check_folder(source.without_alias, sha256)
     if source.kind == MODULE and (module or source.module) is None:
         raise needs_module(name)
     if source.kind != MODULE and module is not None:
@@ -196,7 +199,8 @@ def find_teacher(name: str, recorded: Mapping[str, Any], student: object, moved:
     if moved and moved.has_weights(recorded.get("sha256")):
         return replace(moved.source.as_recorded(recorded), moved_teacher=moved)
     try:
-        return replace(find_model(name, str(recorded.get(PIN, ""))).as_recorded(recorded), moved_teacher=moved)
+        teacher = find_model(name, str(recorded.get(PIN, "")), sha256=recorded.get("sha256"))
+        return replace(teacher.as_recorded(recorded), moved_teacher=moved)
     except LibraryError:
         raise
     except UserError as error:
@@ -224,7 +228,7 @@ def _local_model_with_weights(recorded: Mapping[str, Any], name: str) -> ModelSo
     if not is_local:
         return None
     with suppress(UserError):  # a damaged model does not have those weights
-        model = find_model(name, pin)
+        model = find_model(name, pin, sha256=recorded.get("sha256"))
         if not model.needs_download and model.may_have_weights(recorded.get("sha256")):
             return model.without_alias
     return None
@@ -404,10 +408,12 @@ class ModelSource:
         if self.planned:
             return self.planned
         files = self.files
-        if "text_encoder" not in files.parts:
-            raise UserError(f"{self.name} has no text_encoder in its {INDEX}")
+        for part in "text_encoder", "transformer", "vae":
+            if part not in files.parts:
+                raise UserError(f"{self.name} has no {part} in its {INDEX}")
         transformer, vae, scheduler, encoder = (read_table(files.path / name) for name in BLUEPRINT_FILES)
-        encoder["_class_name"] = files.parts["text_encoder"][1]
+        for part, config in ("transformer", transformer), ("vae", vae), ("text_encoder", encoder):
+            config["_class_name"] = files.parts[part][1]  # as in diffusers, whatever class the configuration names
         return Blueprint(files.class_name, files.options, transformer, vae, scheduler, encoder)
 
     @property
@@ -541,10 +547,12 @@ class ModelSource:
             missing = self._missing_files()
             if missing:
                 raise hub.HubError(f"the cache lacks {missing[0]} of {self.name}, and pdmd {self.snapshot.failure}")
-        self.files.check_classes(self.name)  # before the download, which is wasted if a network cannot be loaded
         if self.snapshot:
+            is_unchecked = self.needs_download
             self.snapshot.download(self.large_files)
             self.snapshot.keep_for_offline_use()
+            if is_unchecked:
+                check_weights(self.files, self.large_files)
         refuse_pointers(self.folder / file for file in self.large_files)  # a clone without Git LFS has only pointers
         if self.student:
             check_student(self.folder)
@@ -704,6 +712,22 @@ def _built_in_module(name: str) -> ModelSource:
     module = domain_of(name).module()
     assert module
     return replace(of_module(module), settings={"domain": name})
+
+
+def _check_folder(model: ModelSource, recorded_sha256: object) -> None:
+    """Raise UserError if a pipeline's folder is damaged. A built-in teacher is checked by its checksums instead."""
+    files = model.files
+    if not files.index or model.name in SHIPPED:
+        return
+    check_parts(model.name, files)
+    try:
+        # Of a model on the hub, only the files that pdmd downloads count, whatever else is in the cache.
+        check_weights(files, model.large_files if model.snapshot else files.names)
+    except UserError:
+        # If a run or a student has recorded these very weights, it is clear which are meant. Its checksum may even
+        # cover both of two sets, so that removing one would cost it its teacher.
+        if not (recorded_sha256 and files.sha256 == recorded_sha256):
+            raise
 
 
 def _require_libraries(source: ModelSource) -> None:

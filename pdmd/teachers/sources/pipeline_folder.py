@@ -13,12 +13,10 @@ record the checksums, to notice later if their teacher has changed.
 from __future__ import annotations
 
 import hashlib
-import os
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
-from importlib import import_module
 from importlib.util import find_spec
 from pathlib import Path, PurePosixPath
 from typing import Any
@@ -26,7 +24,6 @@ from typing import Any
 from pdmd.errors import UserError, first_line
 from pdmd.io.checksums import cached_sha256, json_sha256, sha256
 from pdmd.io.files import cache_folder, parse_json
-from pdmd.io.libraries.requirements import LibraryError, missing_class
 from pdmd.io.network.hub import INDEX, MODULAR_INDEX, shards_in
 from pdmd.upgrade.identities import earlier_weights_sha256s
 
@@ -214,22 +211,6 @@ class PipelineFolder:
             elif weights and self.is_network(part) and not self.has_all(self.weights_of(part)):
                 lacking.append(f"the weights of {part}")
         return [what for what in lacking if not what.endswith(SAFETY_CHECKER)]
-
-    def check_classes(self, model: str) -> None:
-        """Check that the pipeline's networks can be loaded safely. `model` is its name in messages.
-
-        Raises LibraryError if diffusers or transformers is too old to have the class of a network. Raises UserError if
-        a network's configuration would make transformers run an attention kernel from the hub, unless the user has
-        allowed that.
-        """
-        for part, (library, name) in self.parts.items():
-            if library in LIBRARIES and self.is_network(part) and not hasattr(import_module(library), name):
-                raise LibraryError(f"the {part} of {model} is a {name}, {missing_class(library)}")
-            kernel = str(self.config(f"{part}/config.json").get("attn_implementation"))
-            # A kernel comes from the hub if it is named as owner/name, or if it replaces a missing flash_attn.
-            is_from_hub = "/" in kernel or ("flash" in kernel and not find_spec("flash_attn"))
-            if is_from_hub and os.environ.get("USE_HUB_KERNELS", "").upper() not in ("1", "ON", "YES", "TRUE"):
-                raise UserError(f"the {part} of {model} runs {kernel} from the hub; to allow that: USE_HUB_KERNELS=YES")
 
     def has_all(self, weights: Sequence[str]) -> bool:
         """Return whether these downloaded files are a network's complete weights: a whole file, or all shards."""

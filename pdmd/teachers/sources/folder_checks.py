@@ -1,0 +1,217 @@
+"""Refuses a pipeline's folder from which diffusers would load another model than the user means, or none.
+
+`find_model` makes these checks, so every command and dry run gives the same answer about a folder. They load no
+network. A "part" is a component that model_index.json names, such as "vae".
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Collection, Sequence
+from contextlib import suppress
+from functools import lru_cache
+from importlib import import_module
+from importlib.util import find_spec
+from pathlib import Path
+from typing import Any
+
+from pdmd.errors import UserError, explained, without_logged_warnings
+from pdmd.io.checksums import file_state
+from pdmd.io.libraries.differences import todays_tokenizer_name
+from pdmd.io.libraries.requirements import LibraryError, missing_class
+from pdmd.io.network.hub import INDEX
+from pdmd.teachers.sources.headers import first_and_count, tensor_files
+from pdmd.teachers.sources.model_files import STUDENT_FILE, STUDENT_MARK
+from pdmd.teachers.sources.pipeline_folder import LIBRARIES, LOADED_NAME, WEIGHT_SUFFIXES, PipelineFolder, variant_of
+
+#: The classes that hold a vocabulary. A processor of images or videos has none.
+READS_TEXT = re.compile(r"Tokenizer|(?<!Image)(?<!Video)Processor")
+#: For each part, the pipelines that wrap every prompt in its chat template.
+NEEDS_CHAT_TEMPLATE = {
+    "tokenizer": re.compile(r"ZImage|Flux2|Ovis|Cosmos2_5|HunyuanVideo15|Ideogram4Pipeline"),
+    "processor": re.compile(r"QwenImage21|NucleusMoE|GlmImage"),
+    "text_tokenizer": re.compile(r"Cosmos3"),
+}
+#: The suffixes under which trainers save weights.
+TENSOR_SUFFIXES = (".safetensors", ".bin", ".pt", ".pth", ".ckpt")
+#: The variants that stand for the same weights in another precision. Any other, such as "non_ema", has its own weights.
+PRECISION = re.compile(r"(fp|bf|float|bfloat)(16|32)")
+#: Two files are compared by this many rows of each tensor, so that the check takes a moment even for a large model.
+COMPARED_ROWS = 4
+
+
+def check_parts(name: str, files: PipelineFolder) -> None:
+    """Raise UserError if the small files of the model `name` show that a part is missing, unused or unusable."""
+    _check_classes(name, files)
+    if files.is_modular or "config.json" in files.names:  # their parts need not lie in subfolders
+        return
+    if lacking := files.lacking(weights=False):
+        raise UserError(f"{name} lacks {', '.join(lacking)}, which its {INDEX} names")
+    _check_second_transformer(name, files)
+    for part, (library, class_name) in files.parts.items():
+        if library == "transformers" and READS_TEXT.search(class_name):
+            _check_tokenizer(files, part)
+        elif library == "diffusers" and any(".bin.index." in file for file in files.weights_of(part)):
+            raise UserError(
+                f"{files.path / part} has its weights in shards of .bin, which diffusers does not find; load that "
+                "network with use_safetensors=False, and write it again with save_pretrained"
+            )
+
+
+def _check_classes(name: str, files: PipelineFolder) -> None:
+    """Raise LibraryError if diffusers or transformers is too old to have the class of a network.
+
+    Raises UserError if a network would run an attention kernel from the hub, unless the user has allowed that.
+    """
+    for part, (library, class_name) in files.parts.items():
+        if library in LIBRARIES and files.is_network(part) and not hasattr(import_module(library), class_name):
+            raise LibraryError(f"the {part} of {name} is a {class_name}, {missing_class(library)}")
+        kernel = str(files.config(f"{part}/config.json").get("attn_implementation"))
+        # A kernel comes from the hub if it is named as owner/name, or if it replaces a missing flash_attn.
+        is_from_hub = "/" in kernel or ("flash" in kernel and not find_spec("flash_attn"))
+        if is_from_hub and os.environ.get("USE_HUB_KERNELS", "").upper() not in ("1", "ON", "YES", "TRUE"):
+            raise UserError(f"the {part} of {name} runs {kernel} from the hub; to allow that: USE_HUB_KERNELS=YES")
+
+
+def _check_second_transformer(name: str, files: PipelineFolder) -> None:
+    """Raise UserError unless a second transformer, as in Wan2.2, comes with the noise level at which it takes over."""
+    is_named = "transformer_2" in files.parts
+    has_boundary = files.options.get("boundary_ratio") is not None
+    is_student = STUDENT_FILE in files.names or STUDENT_MARK in files.index  # its student.json names its experts
+    if is_named and not has_boundary:
+        raise UserError(
+            f"{name} has no boundary_ratio in its {INDEX}, so its transformer_2 would never be used; copy that entry "
+            "from the original model"
+        )
+    if files.weights_of("transformer_2") and not is_named and not is_student:
+        raise UserError(
+            f"{name} has a folder transformer_2 that its {INDEX} does not name, so it would never be used; copy the "
+            "entries transformer_2 and boundary_ratio from the original model"
+        )
+    if has_boundary and not is_named:
+        raise UserError(
+            f"{name} has a boundary_ratio in its {INDEX}, but no transformer_2 for the steps below it; add that "
+            "transformer, or remove the entry"
+        )
+
+
+# Tokenizers
+
+
+def _check_tokenizer(files: PipelineFolder, part: str) -> None:
+    """Raise UserError if a tokenizer or a processor has no words, or lacks a chat template that its pipeline needs."""
+    folder = files.path / part
+    with explained(f"cannot load {folder}"):
+        has_words, has_template = _read_tokenizer(folder, files.parts[part][1], file_state(folder))
+    if not has_words:
+        raise UserError(
+            f"{folder} has no vocabulary, so the model could not tell prompts apart; copy that whole folder from the "
+            "original model"
+        )
+    needs_template = part in NEEDS_CHAT_TEMPLATE and NEEDS_CHAT_TEMPLATE[part].match(files.class_name)
+    if needs_template and not has_template:
+        raise UserError(
+            f"{folder} has no chat template, which {files.class_name} needs; copy chat_template.jinja from the "
+            "original model"
+        )
+
+
+@lru_cache(maxsize=64)
+def _read_tokenizer(folder: Path, class_name: str, state: tuple[int, ...]) -> tuple[bool, bool]:
+    """Return whether a tokenizer has words, and whether it has a chat template. `state` is only for the cache's key.
+
+    Without its vocabulary's file, transformers 5 builds a tokenizer that has only marks, such as <unk> and <think>.
+    """
+    with todays_tokenizer_name(), without_logged_warnings():
+        part_class = getattr(import_module("transformers"), class_name)
+        part = part_class.from_pretrained(folder, trust_remote_code=False)
+    tokenizer = getattr(part, "tokenizer", part)  # a processor wraps its tokenizer
+    marks = set(tokenizer.all_special_tokens)
+    has_words = any(token[:1].isalnum() and token not in marks for token in _bare_tokens(tokenizer))
+    return has_words, bool(getattr(part, "chat_template", None))
+
+
+def _bare_tokens(tokenizer: Any) -> list[str]:
+    """Return a tokenizer's tokens without the sign with which SentencePiece begins a word."""
+    return [token.removeprefix("\N{LOWER ONE EIGHTH BLOCK}") for token in tokenizer.get_vocab()]
+
+
+# Weights
+
+
+def check_weights(files: PipelineFolder, candidates: Collection[str]) -> None:
+    """Raise UserError if a network was saved with a LoRA's layers, or if its folder has two different sets of weights.
+
+    Only the files among `candidates` are read. A file that is absent or unreadable is left to the loader, since a dry
+    run needs no weights.
+    """
+    for part in files.loaded_folders:
+        loaded = files.weights_of(part)
+        others = [file for file in files.inside(part) if file not in loaded and not _is_declared_different(file)]
+        names = [file for file in (*loaded, *others) if file in candidates and file.endswith(TENSOR_SUFFIXES)]
+        paths = [files.path / name for name in names]
+        _check_no_adapter([files.path / name for name in names if name in loaded])
+        if len(paths) > 1:
+            _check_one_set(paths)
+
+
+def _is_declared_different(file: str) -> bool:
+    """Return whether a file is a variant with weights of its own, such as diffusion_pytorch_model.non_ema.bin."""
+    variant = variant_of(file) if file.endswith(WEIGHT_SUFFIXES) else None
+    return bool(variant and LOADED_NAME.match(Path(file).name) and not PRECISION.fullmatch(variant))
+
+
+def _check_no_adapter(paths: Sequence[Path]) -> None:
+    from safetensors import SafetensorError  # an installation only for `pdmd compare` lacks this package
+
+    with suppress(OSError, SafetensorError):
+        if wrapped := [name for name in tensor_files(paths) if ".base_layer." in name]:  # PEFT's name for them
+            raise UserError(
+                f"{paths[0].parent} was saved with the layers of a LoRA adapter ({first_and_count(wrapped)}); call "
+                "fuse_lora and then unload_lora_weights before you save the model"
+            )
+
+
+def _check_one_set(paths: Sequence[Path]) -> None:
+    """Raise UserError if two of these files have different values for the same tensor. Shards share no tensors."""
+    first_seen: dict[str, tuple[Path, Any]] = {}
+    for path in paths:
+        for name, rows in _first_rows(path).items():
+            first_path, first_rows = first_seen.setdefault(name, (path, rows))
+            if first_path != path and not _are_equal_but_for_rounding(first_rows, rows):
+                raise UserError(
+                    f"{path.parent} has two different sets of weights, in {first_path.name} and {path.name}, and one "
+                    "would be ignored; move the wrong set out of that folder, with any shards and their index"
+                )
+
+
+def _first_rows(path: Path) -> dict[str, Any]:
+    """Return the first rows of each tensor in a file, by the tensor's name. An unreadable file has no tensors."""
+    import torch
+    from safetensors import safe_open
+
+    rows = {}
+    with suppress(Exception):  # a pointer of Git LFS, or another program's format, can fail in any way
+        if path.suffix == ".safetensors":
+            with safe_open(path, "pt") as opened:
+                for name in opened.keys():  # noqa: SIM118 - it is no dict
+                    if opened.get_slice(name).get_shape():
+                        rows[name] = opened.get_slice(name)[:COMPARED_ROWS].clone()
+        else:
+            for name, x in torch.load(path, "cpu", weights_only=True, mmap=True).items():
+                if isinstance(x, torch.Tensor) and x.ndim:
+                    rows[name] = x[:COMPARED_ROWS].clone()
+    return rows
+
+
+def _are_equal_but_for_rounding(a: Any, b: Any) -> bool:
+    """Return whether two tensors agree within the coarser of their precisions. Quantised tensors are not compared."""
+    import torch
+
+    if not all(x.is_floating_point() and x.itemsize > 1 for x in (a, b)):
+        return True
+    precisions = [torch.finfo(a.dtype), torch.finfo(b.dtype)]
+    relative = max(precision.eps for precision in precisions)
+    absolute = max(precision.eps * precision.smallest_normal for precision in precisions)
+    return a.shape == b.shape and torch.allclose(a.float(), b.float(), relative, absolute, equal_nan=True)
