@@ -154,6 +154,7 @@ def test_the_names_of_trainers_and_of_downloads_show_the_order(route, capfd, hig
         ("epoch10/adapter_model", "epoch40/adapter_model"),
         ("anna-L", "ink-H"),
         ("LowPoly", "HighHeels"),
+        ("low_poly", "high_heels_style"),
         ("GlowNoise", "kiln"),
         ("low_vram/ink", "other/anna"),
     ],
@@ -169,3 +170,15 @@ def test_a_single_file_is_half_of_a_pair_only_by_its_own_name(tmp_path) -> None:
         file.parent.mkdir(parents=True)
         file.touch()
         assert is_half_of_pair(str(file)) == is_half
+
+
+@pytest.mark.parametrize("name", ["high_heels_style", "low-poly", "wan22_low_light_v2", "ultra high detail"])
+def test_a_word_for_what_a_lora_shows_names_no_transformer(name) -> None:
+    Path(f"{name}.safetensors").touch()
+    assert not is_half_of_pair(f"{name}.safetensors")
+
+
+@pytest.mark.parametrize("name", ["dance_HIGH", "dance_low_v2", "dance_high_lora_rank32", "low_fp16", "danceLownoise"])
+def test_a_label_names_a_transformer(name) -> None:
+    Path(f"{name}.safetensors").touch()
+    assert is_half_of_pair(f"{name}.safetensors")

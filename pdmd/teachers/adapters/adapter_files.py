@@ -98,13 +98,15 @@ WHOLE_FILE = Reading()
 
 
 def read_changes(
-    file: Path, wanted: Callable[[str], bool], reading: Reading = WHOLE_FILE
+    file: Path, wanted: Callable[[str], bool], reading: Reading = WHOLE_FILE, device: str = "cpu"
 ) -> Iterator[tuple[str, str, ParameterChange]]:
     """Yield the changes in a file as (layer, "weight" or "bias", change). Only the keys that are `wanted` are read.
 
     The changes are computed one layer at a time, because together they are as large as the model. Layers keep the
     file's names, without the prefix of the tool that wrote it. Raises ValueError if the file contains anything
     unsupported, and names the tensors that have no effect.
+
+    On the `device` "meta", the changes have only their shapes, and take no time to compute.
     """
     scale = scale_of(file, reading)
     with safe_open(file, "pt") as opened:
@@ -126,6 +128,7 @@ def read_changes(
             (lokr_alphas if is_whole_lokr else unused_alphas).append(f"{layer}.alpha")
         if not (math.isfinite(scale.of_layer(layer)) and all(x.isfinite().all() for x in by_role.values())):
             raise ValueError(f"its change of {layer} is not finite (NaN or infinite)")
+        by_role = {role: x.to(device) for role, x in by_role.items()}
         for part, change in _pop_layer_changes(layer, by_role, scale).items():
             yield layer, part, change
     if lokr_alphas:

@@ -372,7 +372,8 @@ def check_fit(pipeline: Any, denoisers: Sequence[nn.Module], files: Sequence[str
         for k in indices:
             names = LayerNames(denoisers[k], converter(pipeline))
             with _errors_as_misfit(file, name):
-                for layer, part, change in read_changes(file, lambda key: not TEXT_ENCODER.match(key), reading):
+                changes = read_changes(file, lambda key: not TEXT_ENCODER.match(key), reading, device="meta")
+                for layer, part, change in changes:
                     names.targets(layer, part, len(change.x))  # raises if there is no such layer
 
 

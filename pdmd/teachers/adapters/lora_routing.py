@@ -27,6 +27,9 @@ from pdmd.teachers.sources.model_source import ModelSource
 EXPERTS = ("high", "low")
 #: The place between two words in CamelCase.
 CAMEL_CASE = re.compile(r"(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])")
+#: "high" or "low" as a label, as in dance_high or dance_low_v2. Before another word, as in high_heels, it describes
+#: what the LoRA shows.
+LABEL = re.compile(r"(?<![a-z])(high|low)(?![a-z])(?![-_ ]+(?!lora)[a-z]{2,}(?![a-z0-9]))")
 #: The name that a trainer gives a checkpoint within the folder of a LoRA.
 CHECKPOINT_NAME = re.compile(r"(checkpoint|epoch|step)[-_]?\d+")
 
@@ -141,8 +144,7 @@ def _experts_in_own_name(parts: Sequence[str]) -> set[str]:
     """
     for part in reversed(parts):
         stem = part.removesuffix(".safetensors")
-        whole_words = re.findall(r"(?<![a-z])(high|low)(?:noise)?(?![a-z])", stem.lower())
-        experts = _noise_levels_in(stem) or set(whole_words)
+        experts = _noise_levels_in(stem) or set(LABEL.findall(stem.lower()))
         if experts or not (GENERAL_NAME.fullmatch(stem) or CHECKPOINT_NAME.fullmatch(stem)):
             return experts
     return set()
