@@ -93,10 +93,10 @@ def widen_float8(encoder: nn.Module, dtype: torch.dtype) -> None:
 
 @contextmanager
 def autocast_without_weights() -> Iterator[None]:
-    """Let an encoder of transformers 4 run on the meta device within this block.
+    """Let a network that turns autocast off for its own device run on the meta device, within this block.
 
-    The encoder's rotary embedding turns autocast off for its device, and torch refuses that for the meta device. So the
-    block replaces `torch.autocast` by a function that does nothing for that device.
+    Z-Image does so since diffusers 0.44, as do the rotary embeddings of transformers 4, and torch refuses that for the
+    meta device. So the block replaces both names of `autocast` by a function that does nothing for that device.
     """
     import torch
 
@@ -105,12 +105,11 @@ def autocast_without_weights() -> Iterator[None]:
     def unless_meta(device_type: str, *args: Any, **kwargs: Any) -> Any:
         return nullcontext() if device_type == "meta" else autocast(device_type, *args, **kwargs)
 
-    if is_before("transformers", "5"):
-        vars(torch)["autocast"] = unless_meta
+    vars(torch)["autocast"] = vars(torch.amp)["autocast"] = unless_meta
     try:
         yield
     finally:
-        vars(torch)["autocast"] = autocast
+        vars(torch)["autocast"] = vars(torch.amp)["autocast"] = autocast
 
 
 # huggingface_hub
