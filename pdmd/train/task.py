@@ -79,7 +79,7 @@ def teacher_of(
     source = source or find_model(config.teacher)
     options = TeacherOptions(
         compute,
-        config.guidance_weights,
+        source.recorded_guidance or config.guidance_weights,
         config.embeddings_folder,
         config.lora_files,
         config.teacher_lora_strength,

@@ -12,14 +12,32 @@ from pathlib import Path
 from typing import Any
 
 Entries = dict[str, Any]
+#: The pipelines that count their guidance_scale from 0, and whose `guidance` was that number up to 0.18.0. Their
+#: identity has the key GUIDANCE_OFFSET, so that a record of today cannot be taken for such a record.
+RECOUNTED_GUIDANCE = ("Krea2Pipeline", "ZImageOmniPipeline")
+GUIDANCE_OFFSET = "guidance_offset"
+
+
+def recounted_guidance(class_name: str, recorded: Any) -> float | None:
+    """Return the CFG scale of a teacher whose `recorded` identity has its pipeline's guidance_scale; else None."""
+    if class_name not in RECOUNTED_GUIDANCE or not isinstance(recorded, dict) or GUIDANCE_OFFSET in recorded:
+        return None
+    scale = (recorded.get("settings") or {}).get("guidance")
+    return scale + 1.0 if isinstance(scale, int | float) and scale not in (0, 1) else None
 
 
 def identities_of(teacher: Any) -> Iterator[Entries]:
     """Yield each identity that a release may have recorded for this teacher, beginning with today's."""
     identity = teacher.identity()
     yield identity
+    earlier = {key: value for key, value in identity.items() if key != GUIDANCE_OFFSET}
+    if GUIDANCE_OFFSET in identity:
+        stated = identity["settings"]
+        scale = stated["guidance"] if stated["guidance"] in (0, 1) else round(stated["guidance"] - 1, 9)
+        earlier["settings"] = stated | {"guidance": scale}
+        yield earlier
     for entries in earlier_identities(teacher):
-        yield identity | entries
+        yield earlier | entries
 
 
 def earlier_identities(teacher: Any) -> Iterator[Entries]:
@@ -100,7 +118,7 @@ def _guidance_as_in_pipeline(teacher: Any) -> Entries:
     today's record if guidance is off, or if the pipeline turns it off at 0 and not at 1."""
     guidance, convention = teacher.guidance_by_expert[0], teacher.guidance_convention
     is_off = guidance in (0.0, 1.0)
-    if not is_off and not convention.is_off_at_zero:
+    if not is_off and not convention.offset:
         return {}
     scale = 0.0 if is_off else max(0.0, guidance - convention.offset)
     return {"settings": teacher.settings.stated | {"guidance": scale}, "guidance_off": 0.0}

@@ -31,6 +31,7 @@ from pdmd.teachers.sources.moved_files import EARLIER_PLACES
 from pdmd.teachers.sources.recorded_loras import RecordedLoras
 from pdmd.teachers.sources.sampling import Origin
 from pdmd.upgrade.defaults import stock_defaults
+from pdmd.upgrade.identities import recounted_guidance
 from pdmd.upgrade.runs import UNRECORDED
 
 
@@ -39,7 +40,8 @@ def teacher_as_begun(source: ModelSource, begun_with: Mapping[str, Any]) -> Mode
 
     `begun_with` is "made_of" in config.json.
     """
-    source = replace(source, recorded_loras=RecordedLoras.of_run(begun_with))
+    guidance = recounted_guidance(source.files.class_name, begun_with.get("teacher"))
+    source = replace(source, recorded_loras=RecordedLoras.of_run(begun_with), recorded_guidance=guidance)
     defaults = stock_defaults(source, begun_with.get("teacher"))
     return source.with_teacher_settings(Origin.TRAINING, defaults) if defaults else source
 

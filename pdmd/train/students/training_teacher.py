@@ -27,7 +27,7 @@ from pdmd.teachers.sources.model_source import ModelSource, find_planned, find_t
 from pdmd.teachers.sources.recorded_loras import RecordedLoras
 from pdmd.teachers.sources.run_layout import names_checkpoint, run_of_checkpoint
 from pdmd.teachers.sources.sampling import EULER, Layer, Origin
-from pdmd.upgrade.identities import identities_of
+from pdmd.upgrade.identities import identities_of, recounted_guidance
 
 
 class _TrainingSetup(NamedTuple):
@@ -81,9 +81,8 @@ def _teacher_of(source: ModelSource, student: StudentFile) -> ModelSource:
     teacher = replace(teacher, layers=layers, teacher_of=source, recorded_loras=_recorded_loras(source))
 
     negative_prompt = None if setup.negative_prompt is None else str(setup.negative_prompt)
-    return teacher.with_options(
-        Origin.TRAINING, scheduler=EULER, guidance=setup.guidance, negative_prompt=negative_prompt
-    )
+    guidance = recounted_guidance(teacher.files.class_name, student.teacher) or setup.guidance
+    return teacher.with_options(Origin.TRAINING, scheduler=EULER, guidance=guidance, negative_prompt=negative_prompt)
 
 
 def _setup_from_run(run: Path, student: StudentFile) -> _TrainingSetup:

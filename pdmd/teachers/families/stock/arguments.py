@@ -43,6 +43,8 @@ DEFAULT_FPS = 16
 DRAWS_FOR_IMAGE_FIRST = re.compile(r"CogVideoXImageToVideo|ConsisID|HunyuanSkyreelsImageToVideo|Cosmos2?VideoToWorld")
 #: Pipelines that still guide at guidance_scale=1, because they compute v_cond + guidance_scale (v_cond - v_uncond).
 OFF_AT_ZERO = re.compile(r"ZImage|Krea2")
+#: The entry of a model_index.json with which Qwen-Image 2.1 fixes its steps. It then ignores `num_inference_steps`.
+OWN_SIGMAS = "sample_sigmas"
 
 
 def stock_arguments(pipeline_class: Any, settings: Settings) -> Arguments:
@@ -162,6 +164,7 @@ def default_settings(pipeline: Any) -> Settings:
     needs_image = False
     if image is not None:  # the image is needed if the argument has no default, or if the class's name says so
         needs_image = image.default is image.empty or bool(TAKES_IMAGE.search(pipeline_class.__name__))
+    own_sigmas = pipeline.config.get(OWN_SIGMAS) or ()
     settings = Settings(
         domain="open",
         frames=0,
@@ -169,7 +172,7 @@ def default_settings(pipeline: Any) -> Settings:
         height=0,
         width=0,
         guidance=_default_guidance(pipeline),
-        steps=default_of_argument(pipeline_class, "num_inference_steps") or 50,
+        steps=len(own_sigmas) or default_of_argument(pipeline_class, "num_inference_steps") or 50,
         image=needs_image,
         call={},
     )
@@ -186,8 +189,7 @@ def _default_guidance(pipeline: Any) -> float:
         if not guider.config.get("enabled", True):
             return 1.0
         return float(guider.config.get("guidance_scale", 1.0))
-    weight = default_of_argument(type(pipeline), GuidanceConvention.of(type(pipeline)).argument)
-    return 1.0 if weight is None else float(weight)
+    return GuidanceConvention.of(type(pipeline)).default
 
 
 def default_of_argument(pipeline_class: Any, name: str | None) -> Any:
@@ -241,10 +243,10 @@ class GuidanceConvention:
     argument: str | None
     #: The arguments that take a scale for each expert, in order. Wan2.2 has a second, "guidance_scale_2".
     arguments_of_experts: tuple[str, ...]
-    #: How much larger w is than the argument. It is 1 for Z-Image, whose guidance_scale=4 is pdmd's guidance=5.
+    #: How much larger w is than the argument. It is 1 for Z-Image and Krea 2, whose guidance_scale=4 is guidance=5.
     offset: float
-    #: Whether only 0 turns guidance off. pdmd's users may write 0 or 1 for that (GUIDANCE_OFF).
-    is_off_at_zero: bool
+    #: The w of the argument's default, or 1 if there is none.
+    default: float
     #: A pipeline with "true_cfg_scale" may have "guidance_scale" too, as the input of a guidance-distilled network.
     #: This is the default of that input, which a student keeps. It is None for any other pipeline.
     embedded_scale: float | None
@@ -257,12 +259,14 @@ class GuidanceConvention:
             argument, embedded_scale = "true_cfg_scale", default_of_argument(pipeline_class, "guidance_scale")
         elif "guidance_scale" in parameters:
             argument = "guidance_scale"
+        offset = 1.0 if OFF_AT_ZERO.match(pipeline_class.__name__) else 0.0
+        default_scale = default_of_argument(pipeline_class, argument)
         return GuidanceConvention(
             pipeline_name=pipeline_class.__name__,
             argument=argument,
             arguments_of_experts=tuple(name for name in (argument, "guidance_scale_2") if name and name in parameters),
-            offset=1.0 if issubclass(pipeline_class, ZImage.pipeline_class) else 0.0,
-            is_off_at_zero=bool(OFF_AT_ZERO.match(pipeline_class.__name__)),
+            offset=offset,
+            default=default_scale + offset if isinstance(default_scale, int | float) else 1.0,
             embedded_scale=embedded_scale,
         )
 
@@ -275,7 +279,7 @@ class GuidanceConvention:
         return dict(zip(self.arguments_of_experts, guidance, strict=False))
 
     def _value(self, guidance: float) -> float:
-        return 0.0 if guidance in GUIDANCE_OFF and self.is_off_at_zero else guidance - self.offset
+        return 0.0 if guidance in GUIDANCE_OFF and self.offset else guidance - self.offset
 
     def note(self, guidance: float, call: Collection[str]) -> str:
         """Return a note for the user if `guidance` is not the `guidance_scale` that model cards quote, or else "".

@@ -59,6 +59,7 @@ from pdmd.teachers.sources.licence import stated_licence
 from pdmd.teachers.sources.model_files import Settings, StudentFile
 from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder
+from pdmd.upgrade.identities import GUIDANCE_OFFSET, RECOUNTED_GUIDANCE
 
 #: The prompt with which the teacher is checked against its pipeline.
 PROOF_PROMPT = "a red fox in the rain"
@@ -462,7 +463,10 @@ class StockTeacher(PipelineTeacher):
         return super().student_parts(experts, bounds) | arguments.stock_parts(self.pipeline, self.guidance_off)
 
     def identity(self) -> dict[str, Any]:
-        return super().identity() | {"settings": self.settings.stated, "guidance_off": self.guidance_off}
+        identity = super().identity() | {"settings": self.settings.stated, "guidance_off": self.guidance_off}
+        if self.pipeline_class.__name__ in RECOUNTED_GUIDANCE:
+            identity[GUIDANCE_OFFSET] = self.guidance_convention.offset
+        return identity
 
     @property
     def guidance_convention(self) -> arguments.GuidanceConvention:
