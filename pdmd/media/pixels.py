@@ -29,10 +29,10 @@ def as_pixels(output: Any, strict: bool = False) -> np.ndarray:
 
     `output` may be a PIL image, an array or a tensor, a list of these, or the output of a diffusers pipeline. An image
     is (H, W, 3) or (3, H, W), and a clip has its frames in front of that. Values are uint8, or floats from 0 to 1.
-    Raises ValueError for anything else.
+    A fourth channel on the last axis is alpha, and is laid over white. Raises ValueError for anything else.
 
-    Set `strict` for pixels of unknown origin. Input that can be read in two ways, such as an array (3, 3, H, W), is
-    then refused too. A PIL image is then read as its file would be, upright and on white.
+    Set `strict` for pixels of unknown origin. Input that can be read in two ways, such as an array (3, 3, H, W) or
+    (H, W, 4), is then refused too. A PIL image is then read as its file would be, upright and on white.
     """
     x = as_array(output, strict)
     original_shape = x.shape
@@ -41,6 +41,9 @@ def as_pixels(output: Any, strict: bool = False) -> np.ndarray:
     if x.ndim == 5:
         raise ValueError(f"its shape {x.shape} is a batch of {len(x)} clips; give one at a time")
     is_rgb = x.ndim in (3, 4) and 3 in (x.shape[-3], x.shape[-1])
+    is_rgba = x.ndim in (3, 4) and x.shape[-1] == 4 and not (is_rgb or strict)
+    if is_rgba and x.size:
+        return _on_white(_as_uint8(x, -OVERSHOOT).reshape(-1, *x.shape[-3:]))
     if not is_rgb or not x.size:
         raise ValueError(f"its sample has the shape {original_shape}; {_shape_advice(original_shape)}")
     if strict:
@@ -50,6 +53,11 @@ def as_pixels(output: Any, strict: bool = False) -> np.ndarray:
     if x.ndim == 3:
         x = x[None]
     return np.ascontiguousarray(_as_uint8(x, STRICT_MINIMUM if strict else -OVERSHOOT))
+
+
+def _on_white(frames: np.ndarray) -> np.ndarray:
+    """Return uint8 frames (frames, H, W, 4) without their alpha channel, as a file of each would be read."""
+    return np.stack([rgb_pixels(Path(), Image.fromarray(frame)) for frame in frames])
 
 
 def samples_of(output: Any) -> Any:

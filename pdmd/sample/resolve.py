@@ -160,6 +160,7 @@ def _resolve_pipeline(source: ModelSource, downloads: bool) -> RequestedSettings
         own_loras=own,
         added_loras=added_loras(source, added),
     )
+    choice.check_steps(source, requested)
     if "shift" in options:
         _check_shift(source, requested, public)
     if not source.teacher_of:  # a teacher has the settings of its student's training

@@ -13,6 +13,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from functools import wraps
 from inspect import signature
+from types import MethodType
 from typing import Any
 
 import torch
@@ -20,7 +21,6 @@ from torch import Tensor, nn
 
 from pdmd.errors import OptionError
 from pdmd.io.console.once import log_once_per_command
-from pdmd.sample.foreign.schedulers import subclass_with
 from pdmd.sample.schedule import (
     TRAINING_TIMESTEPS,
     GuidanceKind,
@@ -109,11 +109,12 @@ class Meter:
                 self.timesteps.append(timestep)
             return scheduler_type.step(scheduler, *args, **kwargs)
 
-        self.scheduler.__class__ = subclass_with(scheduler_type, step)
+        # The scheduler keeps its class, which Bria's pipeline compares. A deep copy gets a method bound to that copy.
+        self.scheduler.step = MethodType(step, self.scheduler)
         try:
             yield
         finally:
-            self.scheduler.__class__ = scheduler_type
+            del self.scheduler.step
 
     def _now(self) -> Moment | None:
         return self.stopwatch.now() if self.stopwatch else None

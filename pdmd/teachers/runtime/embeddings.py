@@ -298,6 +298,11 @@ def empty_encoder(files: PipelineFolder, part: str) -> nn.Module:
     model_type = encoder_class(files, part)
     with torch.device("meta"):
         net: nn.Module = model_type._from_config(model_type.config_class.from_pretrained(files.path / part))
+
+    def refuse_to_write(*args: Any, **kwargs: Any) -> None:
+        raise ValueError(f"its {part} generates tokens for each prompt")
+
+    vars(net)["generate"] = refuse_to_write  # without values, transformers would never find the end of the text
     return net.float().requires_grad_(False).eval()
 
 

@@ -30,7 +30,7 @@ READS_TEXT = re.compile(r"Tokenizer|(?<!Image)(?<!Video)Processor")
 #: For each part, the pipelines that wrap every prompt in its chat template.
 NEEDS_CHAT_TEMPLATE = {
     "tokenizer": re.compile(r"ZImage|Flux2|Ovis|Cosmos2_5|HunyuanVideo15|Ideogram4Pipeline"),
-    "processor": re.compile(r"QwenImage21|NucleusMoE|GlmImage"),
+    "processor": re.compile(r"QwenImage21|NucleusMoE"),
     "text_tokenizer": re.compile(r"Cosmos3"),
 }
 #: The suffixes under which trainers save weights.

@@ -8,26 +8,30 @@ before anything large is downloaded or loaded.
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from pdmd.errors import UserError
 from pdmd.io.libraries.requirements import LibraryError, missing_class
+from pdmd.teachers.families.stock.arguments import OWN_SIGMAS, default_of_argument
 from pdmd.teachers.families.stock.loop import refusal
 from pdmd.teachers.families.stock.teacher import StockTeacher
 from pdmd.teachers.runtime.embeddings import model_class
 from pdmd.teachers.sources.kinds import call_parameters, pipeline_class
+from pdmd.teachers.sources.model_files import SETTINGS_FILE
 from pdmd.teachers.sources.pipeline_folder import SAFETY_CHECKER, PipelineFolder
 
 #: The names of the parts that denoise.
 DENOISER = re.compile(r"unet|transformer")
+#: The arguments with which a pipeline lets a language model rewrite each prompt, and the part that is this model.
+REWRITES_PROMPTS = {"use_pe": "pe", "enable_prompt_rewrite": "text_encoder"}
 
 
-def stock_family(files: PipelineFolder, spec: str) -> type[StockTeacher]:
+def stock_family(files: PipelineFolder, spec: str, call: Mapping[str, Any]) -> type[StockTeacher]:
     """Return a subclass of StockTeacher whose class attributes name the pipeline's class and its parts.
 
-    `files` describes the pipeline's folder, and `spec` is the model's name for messages. Raises UserError if
-    model_index.json or the names of the files show that the pipeline cannot be a teacher.
+    `files` describes the pipeline's folder, and `spec` is the model's name for messages. `call` has the user's
+    further arguments for the pipeline. Raises UserError if these or the folder show that it cannot be a teacher.
     """
     class_name = files.class_name
     parts = list(files.parts)
@@ -35,7 +39,7 @@ def stock_family(files: PipelineFolder, spec: str) -> type[StockTeacher]:
     if pipeline_type is None:
         raise LibraryError(f"{spec} is a {class_name}, {missing_class('diffusers')}")
     denoisers = [part for part in parts if DENOISER.search(part)]
-    if problem := _problem(pipeline_type, parts, denoisers):
+    if problem := _problem(pipeline_type, parts, denoisers) or _problem_of_settings(pipeline_type, files, call):
         raise refusal(spec, class_name, problem)
 
     encoders = []
@@ -65,14 +69,29 @@ def _problem(pipeline_type: Any, parts: Sequence[str], denoisers: Sequence[str])
         return "it takes no prompt"
     if "strength" in parameters:
         return "it starts from a noisy copy of an image; distil the text-to-image pipeline of the same model"
-    if any("audio" in part or "vocoder" in part for part in parts):
+    if "Audio" in pipeline_type.__name__ or any("audio" in part or "vocoder" in part for part in parts):
         return "it makes sound"
+    if "ar_step" in parameters or "num_latent_frames_per_chunk" in parameters:
+        return "it denoises a clip piece by piece, and a student makes the whole clip at once"
+    if "vision_language_encoder" in parts:
+        return "a language model draws random tokens for each of its samples"
     if any("controlnet" in part or "adapter" in part for part in parts):
         return "it has a ControlNet or an adapter; distil its base model"
     if list(denoisers) not in (["unet"], ["transformer"]):
         return f"it needs one U-Net or transformer, and has {', '.join(denoisers) or 'none'}"
     if "scheduler" not in parts or "vae" not in parts:
         return "it has no scheduler or no autoencoder"
+    return ""
+
+
+def _problem_of_settings(pipeline_type: Any, files: PipelineFolder, call: Mapping[str, Any]) -> str:
+    """Return which setting keeps a pipeline from being a teacher, and how to change it; "" if there is none."""
+    for argument, part in REWRITES_PROMPTS.items():
+        if part in files.parts and call.get(argument, default_of_argument(pipeline_type, argument)):
+            setting = f'"call": {{"{argument}": false}}'
+            return f"a language model rewrites its prompts; turn that off with {setting} in a {SETTINGS_FILE}"
+    if files.options.get(OWN_SIGMAS):
+        return f"the {OWN_SIGMAS} in its model_index.json would fix its student's steps too; remove that entry"
     return ""
 
 

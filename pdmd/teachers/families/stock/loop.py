@@ -15,7 +15,7 @@ from __future__ import annotations
 
 import copy
 import inspect
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass, field, replace
 from functools import cache
@@ -59,6 +59,8 @@ class Loop:
     replaced_parts: Mapping[str, Any] = field(default_factory=dict)
     #: What the denoiser returns for each call in one step, on the meta device.
     output_templates: tuple[Any, ...] = ()
+    #: The number of tokens that each of these calls got, or None for a call without a sequence of tokens.
+    token_counts: tuple[int | None, ...] = ()
     #: The shape of the latent that the scheduler gets, without the batch.
     latent_shape: tuple[int, ...] = ()
     #: The precision of the pipeline. A teacher's is float32, because bfloat16 rounds the timestep 999 to 1000.
@@ -90,7 +92,7 @@ class Loop:
 
         def denoise(*args: Any, **kwargs: Any) -> Any:
             if not in_second_step:
-                return idle_network()
+                return idle_network(*args, **kwargs)
             if self.roundings:
                 args, kwargs = tree_map_only(Tensor, self._as_rounded, (args, kwargs))
             return network(*args, **kwargs)
@@ -112,7 +114,7 @@ class Loop:
 
         def collect(*args: Any, **kwargs: Any) -> Any:
             arguments.append((args, kwargs))
-            output = idle_network()
+            output = idle_network(*args, **kwargs)
             predictions.append(tree_leaves(output)[0])
             return output
 
@@ -130,7 +132,11 @@ class Loop:
         pixels = self.run(condition, scheduler, self._idle_network(), steps=2)[0]
         if isinstance(pixels, np.ndarray):  # a few pipelines return no tensors
             pixels = torch.from_numpy(pixels).movedim(-1, -3)
-        return pixels.reshape(-1, *pixels.shape[-3:])[:, :3]
+        frames = pixels.reshape(-1, *pixels.shape[-3:])
+        if frames.shape[1] == 4:  # RGBA is laid over white
+            alpha = frames[:, 3:]
+            return alpha * frames[:, :3] + (1 - alpha)
+        return frames
 
     def grid(self, scheduler: Any, steps: int, condition: Condition) -> tuple[float, ...]:
         """Return the noise levels at which the pipeline takes this many steps with a scheduler.
@@ -152,20 +158,26 @@ class Loop:
         raise ValueError(f"it never calls its {self.denoiser}")
 
     def measured(self, network: Network, condition: Condition) -> Loop:
-        """Run one step with a real network. Return this loop with the `output_templates` and `latent_shape`."""
-        outputs = []
+        """Run one step with a real network. Return this loop with the shapes that the step has shown."""
+        outputs, token_counts = [], []
         scheduler = copy.copy(self.scheduler)
 
         def denoise(*args: Any, **kwargs: Any) -> Any:
             output = network(*args, **kwargs)
             outputs.append(tree_map_only(Tensor, lambda y: torch.empty(y.shape, device="meta"), output))
+            token_counts.append(_token_count(kwargs))
             return output
 
         scheduler.step = lambda model_output, timestep, sample, *args, **kwargs: _stop(sample)
         (sample,) = self._until_stopped(condition, scheduler, denoise, steps=2)
         if len(sample) != 1:
             raise ValueError(f"its scheduler steps {len(sample)} latents for one prompt")
-        return replace(self, output_templates=tuple(outputs), latent_shape=tuple(sample.shape[1:]))
+        return replace(
+            self,
+            output_templates=tuple(outputs),
+            token_counts=tuple(token_counts),
+            latent_shape=tuple(sample.shape[1:]),
+        )
 
     def run(self, condition: Condition, scheduler: Any, network: Network, steps: int, output_type: str = "pt") -> Any:
         """Call the pipeline for a recorded condition, and return its output. The encoders do not run."""
@@ -209,14 +221,29 @@ class Loop:
                 return rounded
         return argument
 
+    def stand_in(self, fill: Callable[[Sequence[int]], Tensor]) -> Network:
+        """Return a network that answers each call with `fill(shape)`, in the shape of the denoiser's output.
+
+        That is usually the shape that was measured. But Ideogram's denoiser gets the prompt's tokens along with the
+        latent's, and returns as many as it gets, so its output is longer for a longer prompt.
+        """
+        measured_calls = cycle(zip(self.output_templates, self.token_counts, strict=True))
+
+        def answer(*args: Any, **kwargs: Any) -> Any:
+            templates, measured_tokens = next(measured_calls)
+
+            def filled(template: Tensor) -> Tensor:
+                shape = list(template.shape)
+                if len(shape) == 3 and shape[1] == measured_tokens:
+                    shape[1] = kwargs["hidden_states"].shape[1]
+                return fill(shape)
+
+            return tree_map_only(Tensor, filled, templates)
+
+        return answer
+
     def _idle_network(self) -> Network:
-        """Return a network that answers each call with zeros in the shape of the denoiser's output."""
-        outputs = cycle(self.output_templates)
-
-        def idle(*args: Any, **kwargs: Any) -> Any:
-            return tree_map_only(Tensor, lambda y: torch.zeros(y.shape, device=self.device), next(outputs))
-
-        return idle
+        return self.stand_in(lambda shape: torch.zeros(shape, device=self.device))
 
     @contextmanager
     def _copy(self, scheduler: Any, network: Network) -> Iterator[Any]:
@@ -290,6 +317,12 @@ class Denoiser:
     def cache_context(self, *args: Any, **kwargs: Any) -> AbstractContextManager[None]:
         """Turn diffusers' caching off, so that no step reuses the activations of another."""
         return nullcontext()
+
+
+def _token_count(arguments: Mapping[str, Any]) -> int | None:
+    """Return the length of the sequence (batch, tokens, channels) that a denoiser gets; None if it gets none."""
+    x = arguments.get("hidden_states")
+    return x.shape[1] if isinstance(x, Tensor) and x.ndim == 3 else None
 
 
 def _predictions_by_row(output: Any) -> list[Tensor]:

@@ -16,10 +16,9 @@ model, and show a wrong argument exactly, however little the network would react
 from __future__ import annotations
 
 import copy
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from functools import wraps
-from itertools import cycle
 from typing import Any
 
 import torch
@@ -236,17 +235,17 @@ class RandomNetwork:
 
     def __init__(self, loop: Loop) -> None:
         self.loop = loop
-        self.templates = cycle(loop.output_templates)
+        self.answer = loop.stand_in(self._random)
         self.rng = torch.Generator().manual_seed(0)
         self.calls: list[DenoiserCall] = []
 
     def __call__(self, *args: Any, **kwargs: Any) -> Any:
-        output = tree_map_only(Tensor, self._random_like, next(self.templates))
+        output = self.answer(*args, **kwargs)
         self.calls.append(DenoiserCall(by_path(args, kwargs), tree_map_only(Tensor, Tensor.clone, output)))
         return output
 
-    def _random_like(self, y: Tensor) -> Tensor:
-        return torch.randn(y.shape, generator=self.rng).to(self.loop.device, self.loop.dtype)
+    def _random(self, shape: Sequence[int]) -> Tensor:
+        return torch.randn(shape, generator=self.rng).to(self.loop.device, self.loop.dtype)
 
 
 def by_path(args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
