@@ -30,8 +30,7 @@ import json
 import os
 import shlex
 import shutil
-from collections.abc import Iterable, Mapping
-from itertools import chain
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
@@ -56,8 +55,12 @@ from pdmd.io.libraries.requirements import problem_of
 from pdmd.io.records import differences
 from pdmd.io.user_code.function_name import FUNCTION_NAME
 from pdmd.media import contact_sheet, write_png
+from pdmd.teachers.interface import Teacher
 from pdmd.teachers.sources.model_files import STUDENT_FILE, SettingChange, has_student, pin_record
+from pdmd.teachers.sources.model_source import other_checksums_of
+from pdmd.teachers.sources.pipeline_folder import OTHER_FILES, changed_files
 from pdmd.teachers.sources.run_layout import CHECKPOINTS, PROBE_FILE, RUNS, STUDENT, best_students
+from pdmd.upgrade.identities import identities_of
 from pdmd.upgrade.logs import numbered_logs, upgraded_teacher_row
 from pdmd.upgrade.runs import VERSION
 from pdmd.version import __version__
@@ -192,35 +195,36 @@ class Run:
         began with; empty if it has not begun."""
         return self.content.get("made_of") or {}
 
-    def note_or_compare(
-        self, teacher: dict[str, Any], prompts: str, pin: str = "", aliases: Iterable[dict[str, Any]] = ()
-    ) -> list[str]:
+    def note_or_compare(self, teacher: Teacher, prompts: str) -> list[str]:
         """Record in config.json what a new run begins with. For a resumed run, compare it with that record instead.
 
-        The record has the `teacher`'s identity, its commit on the hub (`pin`), the checksum of the `prompts`, the
-        library versions and the number of threads. `aliases` are other identities of the same teacher.
+        The record has the teacher's identity, its commit on the hub and the checksums of its vocabularies, the checksum
+        of the `prompts`, the library versions and the number of threads.
 
         Returns lines about other versions or threads. Raises UserError if the teacher or the prompts changed.
         """
         versions = {name: version_of(name) for name in LIBRARIES if version_of(name)}
         current = {
-            "teacher": identity_without_path(teacher),
+            "teacher": identity_without_path(teacher.identity()),
+            OTHER_FILES: other_checksums_of(teacher),
             "prompts": prompts,
             "versions": versions,
             "threads": torch.get_num_threads(),
         }
         current = json.loads(json.dumps(current))  # tuples become lists, as in the file
         if self.begun_with:
-            self.check_same(teacher, prompts, aliases)
+            self.check_same(teacher, prompts)
             return self._environment_changes(current)
-        self.content["made_of"] = current | pin_record(pin)
+        self.content["made_of"] = current | pin_record(teacher.pin)
         self._write_content()
         return []
 
-    def check_same(self, teacher: dict[str, Any], prompts: str, aliases: Iterable[dict[str, Any]]) -> None:
-        """Raise UserError if the run began with another teacher's identity, or with another checksum of `prompts`."""
-        if not is_same_teacher(self.begun_with, chain([teacher], aliases)):
-            difference = f"teacher ({teacher_differences(self.begun_with.get('teacher'), teacher)})"
+    def check_same(self, teacher: Teacher, prompts: str) -> None:
+        """Raise UserError if the run began with another teacher, or with another checksum of `prompts`."""
+        if not is_same_teacher(self.begun_with, identities_of(teacher)):
+            difference = f"teacher ({teacher_differences(self.begun_with.get('teacher'), teacher.identity())})"
+        elif changed := changed_files(self.begun_with.get(OTHER_FILES), other_checksums_of(teacher)):
+            difference = f"teacher (its {changed[0]} has changed)"
         elif self.begun_with.get("prompts") != prompts:
             difference = "prompts (the checksum in its config.json differs)"
         else:

@@ -53,7 +53,6 @@ from pdmd.train.validating.validation_metrics import MOTION_IN, ValidationMetric
 from pdmd.train.validating.validation_set import ValidationSet
 from pdmd.trainees import NotFinite
 from pdmd.trainer import Trainer
-from pdmd.upgrade.identities import identities_of
 from pdmd.upgrade.runs import corrected_since
 
 #: A checkpoint is written at least this often, however long a step takes.
@@ -82,8 +81,7 @@ def train(run: Run, task: Task, resume: bool, report: Reporter) -> Path:
         # Record the teacher and the prompts of a new run. A resumed run is compared with that record instead. It is
         # refused if they have changed, and told of other changes, such as new versions of libraries.
         if processes.rank() == 0:
-            teacher, prompts = task.teacher, task.batches.sha256
-            for line in run.note_or_compare(teacher.identity(), prompts, teacher.pin, identities_of(teacher)):
+            for line in run.note_or_compare(task.teacher, task.batches.sha256):
                 report.log(line)
             if line := corrected_since(run.content):
                 report.log(line)

@@ -92,16 +92,16 @@ def test_a_run_of_an_earlier_version_resumes_with_the_same_files(wan_folder, tmp
     teacher = load_teacher(str(folder))
     assert identity_without_path(teacher.identity()) == identity_without_path(load_teacher(str(wan_folder)).identity())
     run = Run.create(tmp_path / "run", make_config(teacher="mixture"))
-    run.note_or_compare(teacher.identity(), "")
+    run.note_or_compare(teacher, "")
     *_, earliest = identities_of(teacher)
     assert earliest["sha256"] == earlier_sha256(folder) != teacher.identity()["sha256"]
     assert earliest["configuration"] != teacher.identity()["configuration"]
     run.begun_with["teacher"] |= identity_without_path(earliest)
-    assert run.note_or_compare(teacher.identity(), "", aliases=identities_of(teacher)) == []
+    assert run.note_or_compare(teacher, "") == []
     weights.write_bytes(weights.read_bytes()[:-4] + bytes(4))
     changed = load_teacher(str(folder))
     with pytest.raises(UserError, match="not started with the same teacher"):
-        run.note_or_compare(changed.identity(), "", aliases=identities_of(changed))
+        run.note_or_compare(changed, "")
     run.close()
 
 

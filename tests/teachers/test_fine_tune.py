@@ -183,7 +183,7 @@ def test_a_student_of_a_fine_tune_fits_the_published_base(tiny, tmp_path):
     changed = load_file(files[0])
     save_file({name: 2 * x for name, x in changed.items()}, files[0])
     with pytest.raises(UserError, match="not started with the same teacher"):
-        Run.reopen(run.folder).note_or_compare(prepare(run.config).teacher.identity(), "")
+        Run.reopen(run.folder).note_or_compare(prepare(run.config).teacher, "")
     for file in files:
         file.unlink()
     student = load_model(str(run.folder))

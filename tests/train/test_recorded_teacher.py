@@ -9,9 +9,10 @@ import pytest
 import torch
 from safetensors.torch import save_file
 
-from pdmd.config import Config
+from pdmd.config import Config, make_config
 from pdmd.config.run_record.recorded_teacher import is_same_teacher
 from pdmd.config.run_record.run_config import read_config
+from pdmd.errors import UserError
 from pdmd.io.checksums import sha256
 from pdmd.run import Run
 from pdmd.sample.load import load_source
@@ -21,6 +22,7 @@ from pdmd.teachers.sources.recorded_loras import RecordedLoras
 from pdmd.train.students.training_teacher import training_teacher, with_loras_of_start
 from pdmd.upgrade.identities import earlier_identities
 from pdmd.upgrade.runs import UNRECORDED
+from tests.support import tiny_pipelines
 from tests.support.random_students import student_of
 
 
@@ -44,7 +46,7 @@ def loras(tmp_path, monkeypatch) -> list[str]:
 def test_a_run_falls_back_on_the_earlier_place_of_a_copy_that_is_gone(wan_folder, loras):
     config = Config(teacher=str(wan_folder), teacher_lora=loras[0])
     run = Run.create(Path("run"), config)
-    run.note_or_compare(load_teacher(str(wan_folder), lora=loras[:1], check_parity=False).identity(), "")
+    run.note_or_compare(load_teacher(str(wan_folder), lora=loras[:1], check_parity=False), "")
     shutil.copytree(wan_folder, "scratch/copy")
     shutil.copy(loras[0], "scratch/copy.safetensors")
     run.adopt(replace(config, teacher="scratch/copy", teacher_lora="scratch/copy.safetensors"), 0)
@@ -112,3 +114,20 @@ def test_a_run_that_began_without_pefts_configuration_continues_without_it(loras
     assert RecordedLoras.of_run(begun_with).ignored_peft_config(file)
     # The first releases read the configuration without recording it.
     assert not RecordedLoras.of_run(begun_with | {UNRECORDED: ["peft_configs"]}).ignored_peft_config(file)
+
+
+@pytest.mark.parametrize(
+    ("file", "change"),
+    [("tokenizer/tokenizer.json", ('"red"', '"crimson"')), ("model_index.json", ("0.8", "0.7"))],
+)
+def test_a_run_notices_another_vocabulary_or_boundary(tmp_path, file, change) -> None:
+    folder = tiny_pipelines.wan(tmp_path / "wan", boundary=0.8)
+    run = Run.create(tmp_path / "run", make_config(teacher="mixture"))
+    run.note_or_compare(load_teacher(str(folder)), "")
+    (folder / file).write_text((folder / file).read_text().replace(*change))
+    changed = load_teacher(str(folder))
+    with pytest.raises(UserError, match=f"its {file} has changed"):
+        run.check_same(changed, "")
+    del run.begun_with["other_files"]  # as in a run of 0.18.0
+    run.check_same(changed, "")
+    run.close()

@@ -59,7 +59,7 @@ def test_a_run_continues_from_any_folder(tmp_path, monkeypatch) -> None:
     short = "generator_steps=2", "batch=2", "pool=2", "probe_every=0", "ema=0", "prompts=prompts.txt"
     config = make_config("phased", "models/wan", None, (*tiny_pipelines.EXACT, *short))
     run = Run.create(Path("run"), config)
-    run.note_or_compare((task := prepare(config)).teacher.identity(), task.batches.sha256)
+    run.note_or_compare((task := prepare(config)).teacher, task.batches.sha256)
     run.close()
     assert Run.reopen(Path("run")).config == config
     monkeypatch.chdir(tmp_path / "elsewhere")

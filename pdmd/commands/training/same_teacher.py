@@ -21,7 +21,6 @@ from pdmd.commands.training.request import Job, warn_on_rank_0
 from pdmd.errors import UserError
 from pdmd.teachers import check_device
 from pdmd.teachers.sources.model_source import ModelSource, find_model, find_teacher
-from pdmd.upgrade.identities import identities_of
 
 if TYPE_CHECKING:
     from pdmd.config import Config
@@ -76,7 +75,7 @@ def check_same_teacher(run: Run, task: Task) -> None:
     if not run.begun_with:  # the run stopped before it recorded anything
         return
     teacher = task.teacher
-    run.check_same(teacher.identity(), task.batches.sha256, identities_of(teacher))
+    run.check_same(teacher, task.batches.sha256)
     if not isinstance(teacher, ModuleTeacher):
         return
 
@@ -121,7 +120,7 @@ def record_moved_teacher(job: Job, run: Run, config: Config) -> None:
     teacher = teacher_for_inference(config, source, device)
     if run.begun_with:
         # The recorded checksum of the prompts is passed back in, so that only the teacher is compared.
-        run.check_same(teacher.identity(), run.begun_with.get("prompts", ""), identities_of(teacher))
+        run.check_same(teacher, run.begun_with.get("prompts", ""))
     moved = replace(run.config, teacher=config.teacher, teacher_lora=config.teacher_lora)
     run.adopt(moved, last_checkpoint=run.config.generator_steps)  # writes these settings to config.json
     job.log(f"recorded that the teacher of {run.folder} is {', with '.join([config.teacher, *config.lora_files])}")

@@ -599,6 +599,14 @@ class MovedTeacher:
     has_weights: Callable[[object], bool]
 
 
+def other_checksums_of(model: object) -> dict[str, str]:
+    """Return `PipelineFolder.other_checksums` for a loaded teacher or model; empty if it is not a pipeline."""
+    source = getattr(getattr(model, "teacher", model), "source", None)
+    if isinstance(source, ModelSource) and source.kind == PIPELINE:
+        return source.pipeline.files.other_checksums
+    return {}
+
+
 # Aliases
 
 

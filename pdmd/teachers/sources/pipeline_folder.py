@@ -47,6 +47,8 @@ WEIGHTS = re.compile(r"\.(safetensors|bin)(\.(.+\.)?json)?$")
 LOADED_NAME = re.compile(r"(diffusion_pytorch_model|pytorch_model|model)(-\d+-of-\d+)?\.")
 #: The suffixes of configurations and vocabularies.
 SMALL_SUFFIXES = (".json", ".txt", ".model", ".jinja")
+#: The key under which runs and samples record `PipelineFolder.other_checksums`.
+OTHER_FILES = "other_files"
 #: This file says how a language model writes text, so a model that only encodes prompts does not need it.
 GENERATION_CONFIG = "generation_config.json"
 
@@ -253,6 +255,22 @@ class PipelineFolder:
         templates = {file: sha256(self.path / file) for file in files if "/chat_template." in file}
         return json_sha256([options, templates], sort_keys=True) if templates else options
 
+    @cached_property
+    def other_checksums(self) -> dict[str, str]:
+        """The checksums of the files that change a sample, and that the two hashes above leave out, by their names.
+
+        These are the vocabularies, and the parts and options in model_index.json. They are recorded beside a model's
+        identity and not in it, so that a stored run or sample without them is still recognised.
+        """
+        if self.is_converted or not self.index:  # the files of a converted checkpoint differ with diffusers' version
+            return {}
+        checksums = {INDEX: json_sha256([self.parts, self.options], sort_keys=True)}
+        for part in self.parts:
+            for file in [] if self.is_network(part) else self.small_files_of(part):
+                if file.endswith(SMALL_SUFFIXES) and not file.endswith("config.json"):
+                    checksums[file] = sha256(self.path / file)
+        return checksums
+
     def options_sha256(self, files: Iterable[str]) -> str:
         """Return one hash over the configuration files among `files`, without their private keys and versions.
 
@@ -266,6 +284,13 @@ class PipelineFolder:
                     key: value for key, value in entries if not key.startswith("_") and "version" not in key
                 }
         return "" if self.is_converted else json_sha256(options, sort_keys=True)
+
+
+def changed_files(recorded: object, checksums: Mapping[str, str]) -> list[str]:
+    """Return the files whose `other_checksums` differ from the `recorded` ones. Without a record, none differs."""
+    if not isinstance(recorded, dict):
+        return []
+    return sorted(file for file in {*recorded, *checksums} if recorded.get(file) != checksums.get(file))
 
 
 def variant_of(file: str) -> str | None:
