@@ -71,6 +71,7 @@ def test_ti2v_as_published_points_to_its_remedy(tmp_path, refused) -> None:
     teacher = load_teacher(str(folder))
     with pytest.raises(UserError, match=remedy):
         check_columns_are_used(teacher, rows, tmp_path / "list.csv")
-    with pytest.raises(UserError, match="would drop the files in 'control_path'"):
-        check_columns_are_used(teacher, [("line 2", {"text": "a", "control_path": "a.mp4"})], tmp_path / "list.csv")
+    for column in "control_path", "control_video", "Depth map":
+        with pytest.raises(UserError, match=f"would drop the files in '{column}'"):
+            check_columns_are_used(teacher, [("line 2", {"text": "a", column: "a.mp4"})], tmp_path / "list.csv")
     check_columns_are_used(teacher, [("line 2", {"text": "a", "video": "a.mp4"})], tmp_path / "list.csv")  # a data set

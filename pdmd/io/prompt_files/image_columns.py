@@ -86,7 +86,28 @@ def file_names(cell: Any) -> list[str]:
 
 def is_file_column(column: str) -> bool:
     """Return whether pdmd knows a column as one that names images or clips."""
-    return is_source_column(column) or column in FILE_COLUMNS or column in _described_columns([column])
+    return is_source_column(column) or _is_described_column(column)
+
+
+def _is_described_column(column: str) -> bool:
+    return column in FILE_COLUMNS or column in _described_columns([column])
+
+
+def dropped_inputs(rows: Sequence[Row], takes_images: bool, edits: bool) -> list[str]:
+    """Return the columns of images or clips that a model would not get, whatever they are called.
+
+    The exception is the file that a data set's caption describes, as in `video`. That is no input, but a result.
+    """
+    unused = unused_columns(rows, _used_columns(rows, takes_images, edits))
+    return [column for column in unused if is_source_column(column) or not _is_described_column(column)]
+
+
+def _used_columns(rows: Sequence[Row], takes_images: bool, edits: bool) -> set[str]:
+    source = _source_name(rows) if edits else None
+    used: set[str] = set()
+    for _, row in rows if takes_images else ():
+        used.update(_columns_with_images(row, source))
+    return used
 
 
 def is_source_column(column: str) -> bool:
@@ -100,12 +121,9 @@ def unused_file_columns(rows: Sequence[Row], takes_images: bool, edits: bool) ->
     An example is the column `video` with a text-to-video model. In pdmd's own prompts, the column `image` describes a
     first frame in words. Such a column names no file, so it is not returned.
     """
-    source = _source_name(rows) if edits else None
-    used: set[str] = set()
+    used = _used_columns(rows, takes_images, edits)
     filled: dict[str, None] = {}  # an ordered set
     for _, row in rows:
-        if takes_images:
-            used.update(_columns_with_images(row, source))
         for column, cell in row.items():
             if cell and (column != "image" or _names_media(cell)):
                 filled[column] = None

@@ -22,8 +22,8 @@ from pdmd.errors import UserError
 from pdmd.io.console.once import log_once_per_command
 from pdmd.io.files import typed_path
 from pdmd.io.prompt_files.image_columns import (
+    dropped_inputs,
     image_columns,
-    is_source_column,
     row_images,
     unused_columns,
     unused_file_columns,
@@ -31,7 +31,6 @@ from pdmd.io.prompt_files.image_columns import (
 from pdmd.io.prompt_files.prompt_file import Log, Row, read_rows
 from pdmd.teachers import References, Teacher
 from pdmd.teachers.input_images import MAY_STRETCH, aspect_ratio, shape_warning
-from pdmd.teachers.optional_inputs import empty_inputs
 from pdmd.teachers.sources.published import TI2V_ADVICE
 from pdmd.train.data.long_lists import training_subset
 from pdmd.train.data.sizes import parse_sizes
@@ -127,7 +126,7 @@ def crops_images(config: Config, teacher: Teacher) -> bool:
 def check_columns_are_used(teacher: Teacher, rows: Sequence[Row], path: Path) -> None:
     """Raise UserError if a file of prompts names inputs, such as first frames, that training would drop.
 
-    Other columns of files are only mentioned. A data set names its own clips in `video`, and distillation needs none.
+    A data set's own files, such as its clips in `video`, are only mentioned, because distillation needs none.
     """
     # A folder of captions and a text file have no columns that the user has written.
     if path.is_dir() or path.suffix.lower() == ".txt":
@@ -138,10 +137,9 @@ def check_columns_are_used(teacher: Teacher, rows: Sequence[Row], path: Path) ->
             used |= dict.fromkeys(columns)
     reason = f"the teacher starts from {_quoted(list(used))}" if used else "the teacher gets only prompts"
 
-    input_names = empty_inputs(teacher)
+    inputs = dropped_inputs(rows, teacher.first_frames, teacher.edits)
     if teacher.frames > 1 and not teacher.first_frames:
-        input_names += STILL_IMAGES
-    inputs = [column for column in unused_columns(rows, used) if column in input_names or is_source_column(column)]
+        inputs += [column for column in unused_columns(rows, inputs) if column in STILL_IMAGES]
     if inputs:
         is_5b = getattr(teacher, "is_5b", False)  # Wan2.2-TI2V-5B, which can also be set up to start from images
         advice = TI2V_ADVICE if is_5b and not used else "; to use them, name a teacher that starts from them"
