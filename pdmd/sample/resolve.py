@@ -47,7 +47,6 @@ from pdmd.teachers.sources.lora_files import Loras, lora_file, short_name
 from pdmd.teachers.sources.model_files import SETTINGS_FILE
 from pdmd.teachers.sources.model_source import FUNCTION, SIZE_KEYS, ModelSource
 from pdmd.teachers.sources.public_students import (
-    FASTWAN,
     PublicStudent,
     is_named_as_few_step_lora,
     recognise_public_student,
@@ -59,9 +58,7 @@ from pdmd.teachers.sources.sampling import (
     Layer,
     Origin,
     RequestedSettings,
-    effective_shift,
     merge_layers,
-    negative_prompt_refusal,
     split_keys,
     uses_guidance,
 )
@@ -94,10 +91,28 @@ def resolve(source: ModelSource, downloads: bool = True) -> RequestedSettings:
     if not (source.teacher_of or source.options.keys() >= {"steps", "guidance"}):
         check_own_files(source.without_alias.name, source.files)
     if source.kind == PIPELINE:
-        return _resolve_pipeline(source, downloads)
-    # Any other teacher, such as a user's module, is sampled with pdmd's Euler steps.
-    values = _with_sampler(source.options | {"scheduler": EULER})
-    return RequestedSettings(values, source.option_layers, source.teacher_settings, set(source.options))
+        requested = _resolve_pipeline(source, downloads)
+    else:  # any other teacher, such as a user's module, is sampled with pdmd's Euler steps
+        values = _with_sampler(source.options | {"scheduler": EULER})
+        requested = RequestedSettings(values, source.option_layers, source.teacher_settings, set(source.options))
+    if source.options.get("negative_prompt") and not source.teacher_of and not _is_guided(source, requested):
+        raise OptionError(
+            f"{source.name} samples without guidance; leave out the negative prompt, or set a guidance above 1"
+        )
+    return requested
+
+
+def _is_guided(source: ModelSource, requested: RequestedSettings) -> bool:
+    """Return whether a teacher samples with CFG, at the requested scale or else at its default."""
+    if requested.get("guidance") is not None:
+        return uses_guidance(requested.get("guidance"))
+    if source.module:
+        return uses_guidance(source.module.guidance)
+    if requested.pipeline_class is None:
+        return source.kind == PIPELINE  # its class is unknown, which the loader reports
+    from pdmd.sample.foreign.unused_options import default_guidance  # loads diffusers
+
+    return uses_guidance(default_guidance(source, requested.pipeline_class))
 
 
 def _resolve_student(source: ModelSource) -> RequestedSettings:
@@ -117,7 +132,7 @@ def _resolve_student(source: ModelSource) -> RequestedSettings:
 
 def _resolve_pipeline(source: ModelSource, downloads: bool) -> RequestedSettings:
     """Return the settings of a diffusers pipeline, with or without LoRAs."""
-    from pdmd.sample.foreign import choice  # loads diffusers
+    from pdmd.sample.foreign import choice, unused_options  # loads diffusers
 
     # Whatever the user has left open is taken from the LoRAs, such as the 4 steps of a few-step LoRA.
     filled = _fill_from_loras(source, downloads)
@@ -160,13 +175,9 @@ def _resolve_pipeline(source: ModelSource, downloads: bool) -> RequestedSettings
         own_loras=own,
         added_loras=added_loras(source, added),
     )
-    choice.check_steps(source, requested)
-    if "shift" in options:
-        _check_shift(source, requested, public)
-    if not source.teacher_of:  # a teacher has the settings of its student's training
-        _check_guidance(source, requested)
-        if not (public or experts or source.without_alias.student):
-            _check_unknown_student(source, requested)
+    unused_options.check_pipeline(source, requested, public)
+    if not (source.teacher_of or public or experts or source.without_alias.student):
+        _check_unknown_student(source, requested)
     return requested
 
 
@@ -342,41 +353,6 @@ def _check_options_of_student(name: str, options: Values) -> None:
         raise OptionError(f"{name} is a student: its steps are fixed, and it takes no guidance or negative prompt")
 
 
-def _check_shift(source: ModelSource, requested: RequestedSettings, public: PublicStudent | None) -> None:
-    """Raise UserError if the option --shift would have no effect."""
-    if source.pipeline.predicts_noise:
-        raise OptionError(f"{source.name} is not a flow model, so it has no time shift; leave out --shift")
-    is_shift_overruled = effective_shift(requested.values) != requested.get("shift")
-    uses_fastwan_timesteps = public is FASTWAN and not requested.get("scheduler")
-    if is_shift_overruled or uses_fastwan_timesteps:
-        raise OptionError(f"{source.name} has its own timesteps, which --shift does not change; use --timesteps")
-
-
-def _check_guidance(source: ModelSource, requested: RequestedSettings) -> None:
-    """Raise UserError for a negative prompt or a guidance that would have no effect."""
-    guidance = requested.get("guidance")
-    if source.options.get("negative_prompt") and guidance is not None and not uses_guidance(guidance):
-        raise negative_prompt_refusal(source.name)
-    has_own_loop = requested.get("sampler") != EULER
-    if has_own_loop and _ignores_guidance(source) and uses_guidance(source.options.get("guidance", 1)):
-        raise OptionError(f"{source.name} is distilled, so guidance has no effect in its pipeline; leave it out")
-    # Some pipelines, such as Qwen-Image's, do CFG with the argument `true_cfg_scale`. Their `guidance_scale` is only an
-    # input for a guidance-distilled network.
-    scale = (requested.get("call") or {}).get("guidance_scale")
-    if not isinstance(scale, int | float) or not uses_guidance(scale):
-        return
-    if source.pipeline.files.config("transformer/config.json").get("guidance_embeds") is False:
-        raise OptionError(
-            f"{source.name} is not guidance-distilled, so the guidance_scale in its call has no effect; remove it, and "
-            'set CFG with --guidance or the key "guidance"'
-        )
-
-
-def _ignores_guidance(source: ModelSource) -> bool:
-    """Return whether the model's model_index.json turns CFG off in its pipeline, as that of FLUX.2-klein does."""
-    return bool(source.files.index.get("is_distilled"))
-
-
 def _check_unknown_student(source: ModelSource, requested: RequestedSettings) -> None:
     """Raise UserError if a model or a LoRA that pdmd does not know is made for few steps, and would get the steps, the
     guidance or the timesteps of an ordinary model."""
@@ -385,7 +361,7 @@ def _check_unknown_student(source: ModelSource, requested: RequestedSettings) ->
     if not source.is_distilled:
         loras = [name for name in source.loras if is_named_as_few_step_lora(name, model.short_name)]
     missing = []
-    for key in ["steps"] if _ignores_guidance(source) else ["steps", "guidance"]:
+    for key in ["steps"] if source.ignores_guidance else ["steps", "guidance"]:
         in_own_file = not loras and source.without_options().user_states(key)  # which is not meant for such a LoRA
         if not (key in source.options or source.user_states(key) or in_own_file):
             missing.append(key)

@@ -22,12 +22,12 @@ from pdmd.io.console.once import log_once_per_command
 from pdmd.sample.foreign import modular
 from pdmd.sample.foreign.fastwan import FastWanPipeline, FastWanScheduler
 from pdmd.sample.foreign.schedulers import is_plain_euler
-from pdmd.teachers.families.stock.arguments import OWN_SIGMAS, GuidanceConvention, with_call_unpacked
+from pdmd.teachers.families.stock.arguments import GuidanceConvention, with_call_unpacked
 from pdmd.teachers.sources.kinds import pipeline_class
 from pdmd.teachers.sources.model_files import SETTINGS_FILE
 from pdmd.teachers.sources.model_source import SCHEDULER_CONFIG, ModelSource
 from pdmd.teachers.sources.public_students import FASTWAN, PublicStudent
-from pdmd.teachers.sources.sampling import EULER, LEVELS, Layer, Origin, RequestedSettings, split_keys
+from pdmd.teachers.sources.sampling import EULER, LEVELS, Layer, Origin, split_keys
 
 #: The pipelines for which pdmd's Euler steps give the same samples, and can make them in batches. Wan's pipeline is not
 #: among them, because it spaces its steps differently.
@@ -152,16 +152,6 @@ def unpack_layer(pipeline_type: Any, layer: Layer, predicts_noise: bool) -> Laye
     except UserError:
         other_keys = layer.values.keys() - {"call"}
         return layer.only(*other_keys)
-
-
-def check_steps(source: ModelSource, requested: RequestedSettings) -> None:
-    """Raise UserError if a model lists its own sigmas, and so would ignore the requested number of steps."""
-    own_sigmas, steps = source.pipeline.files.options.get(OWN_SIGMAS), requested.get("steps")
-    if isinstance(own_sigmas, list) and steps not in (None, len(own_sigmas)) and not requested.get("sigmas"):
-        raise OptionError(
-            f"{source.name} takes the {len(own_sigmas)} steps of its {OWN_SIGMAS}, and not {steps}; leave out the "
-            f'steps, or list other "sigmas" under "call" in a {SETTINGS_FILE}'
-        )
 
 
 def explain_guidance(name: str, pipeline_type: Any, values: Mapping[str, Any]) -> None:

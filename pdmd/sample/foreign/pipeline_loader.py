@@ -34,7 +34,6 @@ from pdmd.sample.foreign.schedulers import (
     chosen_scheduler,
     is_flow,
     moves_levels,
-    scheduler_class,
     stops_at_last_sigma,
     with_levels,
 )
@@ -43,9 +42,7 @@ from pdmd.teachers.adapters.fine_tune import identity_of, merge
 from pdmd.teachers.families.stock import arguments
 from pdmd.teachers.interface import CONFIGURATION
 from pdmd.teachers.load_pipeline import hide_bars
-from pdmd.teachers.sources.kinds import call_parameters, length_argument
 from pdmd.teachers.sources.lora_files import lora_file
-from pdmd.teachers.sources.model_files import SETTINGS_FILE
 from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder
 from pdmd.teachers.sources.published import with_overrides
@@ -54,7 +51,6 @@ from pdmd.teachers.sources.sampling import (
     LEVELS,
     RequestedSettings,
     SamplingSettings,
-    negative_prompt_refusal,
     uses_guidance,
 )
 
@@ -65,14 +61,12 @@ UNSHIFTED = {"levels": "as stated"}
 def load_pipeline_model(source: ModelSource, requested: RequestedSettings, compute: Compute) -> PipelineModel:
     """Load a pipeline as a model.
 
-    Raises UserError if the pipeline cannot be loaded, or cannot follow a setting. A mistake that shows without the
-    weights is refused before they are downloaded.
+    Raises UserError if the pipeline cannot be loaded, or if its scheduler cannot follow a setting.
     """
     check_device(compute.device)
     hide_bars()
     name = Path(source.name).name
     dtype = getattr(torch, compute.dtype)
-    _check_arguments(name, requested)
     lora_files = [str(lora_file(lora)) for lora in requested.loras]
 
     # Read the weights, and complete the settings with the pipeline's defaults.
@@ -86,7 +80,7 @@ def load_pipeline_model(source: ModelSource, requested: RequestedSettings, compu
         identity["fine_tune"] = identity_of(lora_files, settings.lora_strength)
     settings, scheduler_identity = _set_scheduler(pipeline, name, settings)
     identity |= scheduler_identity | settings.pick("scheduler")
-    _set_guidance(pipeline, name, settings)
+    _set_guiders(pipeline, settings)
 
     pipeline.set_progress_bar_config(disable=True)
     move_to(pipeline, torch.device(compute.device), name)
@@ -120,23 +114,6 @@ def _read_pipeline(
     if convert_for_autoencoder(pipeline, dtype):
         identity["autoencoder"] = "float32"
     return pipeline, identity
-
-
-def _check_arguments(name: str, requested: RequestedSettings) -> None:
-    """Raise UserError for a setting that the pipeline has no argument for, and for an unknown scheduler."""
-    pipeline_type = requested.pipeline_class
-    if "prompt" not in call_parameters(pipeline_type):
-        advice = "sample it with a function: --model mine.py:make"
-        raise UserError(f"{name}, a {pipeline_type.__name__}, takes no prompt; {advice}")
-    for key, value in requested.pick("height", "width", "steps", "negative_prompt").items():
-        if value and key not in arguments.argument_names(pipeline_type):
-            where = "" if key in requested.sampling_only else f" of {SETTINGS_FILE}"
-            setting = key.replace("_", " ")
-            raise OptionError(f"{name}: {pipeline_type.__name__} takes no {setting}; leave it out{where}")
-    if (requested.get("frames") or 1) > 1 and not length_argument(pipeline_type):
-        raise OptionError(f"{name}: {pipeline_type.__name__} makes single images; leave out frames")
-    if scheduler := requested.get("scheduler"):
-        scheduler_class(scheduler)  # called only for its errors: an unknown class or option
 
 
 def _set_scheduler(pipeline: Any, name: str, settings: SamplingSettings) -> tuple[SamplingSettings, dict[str, str]]:
@@ -184,22 +161,8 @@ def _with_final_zero(settings: SamplingSettings, scheduler: Any, name: str) -> S
     return replace(settings, sigmas=[*sigmas, 0.0])
 
 
-def _set_guidance(pipeline: Any, name: str, settings: SamplingSettings) -> None:
-    """Apply the requested guidance to a pipeline. Raises UserError if the pipeline cannot follow it.
-
-    Most pipelines get their guidance as an argument of the call. Some have a guider component instead, which gets its
-    weight here.
-    """
-    if problem := arguments.lora_scale_problem(settings):
-        raise OptionError(f"{name}: {problem}")
-    requested = settings.requested
-    if "guidance" in requested.values and not isinstance(settings.guidance, Sequence):  # one scale, not one per expert
-        guiders = arguments.stock_parts(pipeline, settings.guidance)
-        takes_guidance = guiders or arguments.GuidanceConvention.of(type(pipeline)).argument
-        if uses_guidance(settings.guidance) and not takes_guidance:
-            raise OptionError(f"{name}: {type(pipeline).__name__} takes no guidance; leave it out")
-        for part, guider in guiders.items():
+def _set_guiders(pipeline: Any, settings: SamplingSettings) -> None:
+    """Give the requested guidance to a pipeline's guider, if it has one. Others get it as an argument of the call."""
+    if "guidance" in settings.requested.values and not isinstance(settings.guidance, Sequence):
+        for part, guider in arguments.stock_parts(pipeline, settings.guidance).items():
             setattr(pipeline, part, guider)
-    has_option = "negative_prompt" in requested.sampling_only and requested.get("negative_prompt")
-    if has_option and not uses_guidance(settings.guidance):  # the pipeline's default, which `resolve` does not know
-        raise negative_prompt_refusal(name)

@@ -402,7 +402,12 @@ class ModelSource:
     def is_distilled(self) -> bool:
         """Whether it needs few steps already: it is a student of pdmd, or its name or model_index.json says so."""
         model = self.without_alias
-        return bool(model.student or self.files.index.get("is_distilled")) or needs_few_steps(model.name)
+        return bool(model.student or self.ignores_guidance) or needs_few_steps(model.name)
+
+    @property
+    def ignores_guidance(self) -> bool:
+        """Whether its model_index.json turns CFG off in its pipeline, as that of FLUX.2-klein does."""
+        return bool(self.files.index.get("is_distilled"))
 
     @cached_property
     def blueprint(self) -> Blueprint:

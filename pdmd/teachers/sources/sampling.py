@@ -16,7 +16,7 @@ from enum import StrEnum
 from itertools import pairwise
 from typing import Any
 
-from pdmd.errors import OptionError, UserError, check_number
+from pdmd.errors import UserError, check_number
 from pdmd.teachers.interface import GUIDANCE_OFF, Guidance
 from pdmd.teachers.sources.lora_files import Loras, Strength
 from pdmd.teachers.sources.model_files import Settings
@@ -183,11 +183,6 @@ def uses_guidance(guidance: Guidance) -> bool:
     """Return whether a guidance scale turns CFG on. With one scale for each expert, any of them is enough."""
     scales = guidance if isinstance(guidance, Sequence) else [guidance]
     return any(w not in GUIDANCE_OFF for w in scales)
-
-
-def negative_prompt_refusal(name: str) -> OptionError:
-    """Return the error for a negative prompt that the model `name` would ignore."""
-    return OptionError(f"{name} samples without guidance; leave out the negative prompt, or set a guidance above 1")
 
 
 def check_sides(height: int | None, width: int | None) -> None:

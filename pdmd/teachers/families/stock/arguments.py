@@ -128,13 +128,13 @@ def _check_call(pipeline_class: Any, call: Arguments, allowed: Collection[str]) 
             raise UserError(f"{SETTINGS_FILE}, call: pdmd sets {name} itself; remove it")
 
 
-def lora_scale_problem(settings: Settings) -> str:
+def lora_scale_problem(call: Arguments | None) -> str:
     """Return a message if `call` scales a LoRA, as in {"attention_kwargs": {"scale": 0.5}}, and otherwise "".
 
     pdmd merges the user's LoRA into the weights, so this scale has no effect on that LoRA. It would scale the student's
     own adapters instead, though no longer once the student is exported.
     """
-    for name, value in (settings.call or {}).items():
+    for name, value in (call or {}).items():
         if name.endswith("attention_kwargs") and isinstance(value, dict) and value.get("scale", 1) != 1:
             return (
                 f"the scale in the call's {name} does not reach a merged LoRA; remove it, and give the LoRA a strength"

@@ -187,7 +187,7 @@ class StockTeacher(PipelineTeacher):
         Raises UserError with the reason if the teacher and the pipeline differ. It also raises if the settings try to
         weaken a LoRA with diffusers' `scale` argument, since that has no effect on a LoRA merged into the weights.
         """
-        if problem := arguments.lora_scale_problem(self.settings):
+        if problem := arguments.lora_scale_problem(self.settings.call):
             if self.merged:
                 raise UserError(f"teacher {self.name}: {problem}")
             self._report_unused([problem])
@@ -424,7 +424,7 @@ class StockTeacher(PipelineTeacher):
     # Students
 
     def check_student(self, grid: Sequence[float], lora: bool) -> None:
-        if problem := arguments.lora_scale_problem(self.settings):
+        if problem := arguments.lora_scale_problem(self.settings.call):
             raise UserError(f"teacher {self.name}: {problem} with --set teacher_lora_strength")
         super().check_student(grid, lora)
 
