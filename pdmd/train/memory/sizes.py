@@ -108,6 +108,7 @@ class Size:
     frames: int = 1  # of a clip
     frames_per_latent: int = FRAMES_PER_LATENT  # frames of a clip for each frame of its latent, after the first
     steps: int = 0  # of the teacher's own sampling
+    resolution: tuple[int, int] = field(default=(0, 0), compare=False)  # the height and width of a sample
     guided: bool = True  # whether a step of the teacher takes two passes, for CFG
     gains_from_batches: bool = False  # whether it is a stock teacher whose samples are small enough to batch
     token_limits: Sequence[TokenLimit] = field(default=(), compare=False)  # of a counted teacher's text encoders
@@ -298,6 +299,7 @@ def size_by_formulas(blueprint: Blueprint, overrides: Mapping[str, Any] | None =
         frames=settings.frames,
         frames_per_latent=_frames_per_latent(autoencoder),
         steps=settings.steps,
+        resolution=(settings.height, settings.width),
     )
 
 
@@ -392,6 +394,7 @@ def counted_size(teacher: PipelineTeacher, counts: Counts) -> Size:
         frames=settings.frames,
         frames_per_latent=_frames_per_latent(teacher.pipeline.vae),
         steps=settings.steps,
+        resolution=(settings.height, settings.width),
         guided=counts.guided,
         gains_from_batches=is_stock and latent <= LARGEST_JOINED_LATENT,
         token_limits=teacher.token_limits(),
