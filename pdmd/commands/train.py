@@ -280,15 +280,17 @@ def _timed_dry_run(source: ModelSource, config: Config, gpus: int, resumed: bool
 
 def _computed_dry_run(source: ModelSource, config: Config, gpus: int, resumed: bool) -> dict[str, Any]:
     """Estimate the run of a pipeline from its architecture, without loading its weights."""
+    from pdmd.commands.training.plan_lines import plan_lines
     from pdmd.train.memory import advice, gpu_dry_run, sizes
     from pdmd.train.preparing.checks import check_without_weights
     from pdmd.train.preparing.experts import experts_note, on_teachers_experts
 
-    check_without_weights(source, config, resumed, warn_on_rank_0)
+    teacher = check_without_weights(source, config, resumed, warn_on_rank_0)
     size = sizes.size_of_run(source, config)
     config = on_teachers_experts(config, size.bounds)
     if note := experts_note(config, size.bounds):
         log_once_per_command(note)
+    print(*plan_lines(config, teacher, size), "", sep="\n")
     print(gpu_dry_run.dry_run(size, config, gpus, resumed))
     if line := advice.published_student_advice(config):
         print_message(line)

@@ -13,6 +13,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
+from pdmd.teachers.interface import Guidance
 from pdmd.teachers.sources.lora_files import short_name
 from pdmd.teachers.sources.sampling import (
     SPACING_OPTIONS,
@@ -57,6 +58,20 @@ def in_brief(settings: SamplingSettings) -> str:
         usual.append(f"{settings.height} x {settings.width}")
     clauses = [", ".join(usual), _by_origin(changed)]
     return "; ".join(clause for clause in clauses if clause)
+
+
+def size_of_samples(sizes: Sequence[tuple[int, int]], frames: int) -> str:
+    """Return a dry run's words such as "480 x 832, 81 frames". A 0 stands for what only the loaded model knows."""
+    resolutions = " and ".join(f"{height} x {width}" if height and width else "its own size" for height, width in sizes)
+    lengths = {0: "its own length", 1: "images"}
+    return f"{resolutions}, {lengths.get(frames, f'{frames} frames')}"
+
+
+def guidance_in_words(guidance: Guidance, has_cfg: bool) -> str:
+    """Return a dry run's words such as "guidance 5". Without `has_cfg`, the scale is an input of the network."""
+    if not uses_guidance(guidance):
+        return "no guidance"
+    return f"guidance {numbers_in_words(guidance)}{'' if has_cfg else ' (no CFG)'}"
 
 
 @dataclass(frozen=True)

@@ -19,7 +19,7 @@ from pdmd.teachers.load import load_teacher, save_student
 from pdmd.teachers.sources.model_source import find_model, find_planned
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder
 from pdmd.train.memory import advice, estimate, gpu_dry_run, machine, sampling, sizes
-from pdmd.train.memory.machine import GPU
+from pdmd.train.memory.machine import GPU, read_gpus
 from tests.support import tiny_pipelines
 
 
@@ -184,9 +184,23 @@ def printed(monkeypatch, capsys, gpus: list[GPU], *settings: str, teacher: str, 
     return capsys.readouterr().out.splitlines()
 
 
+def test_the_command_prints_the_plan_that_it_estimates(monkeypatch, capsys):
+    settings = "sizes=[480x832, 832x480]", "frames=33", "guidance=4.5", "shift=3", "prompt_count=100"
+    networks = "student=lora", "student_rank=8", "fake=full"
+    lines = printed(monkeypatch, capsys, read_gpus(), *settings, *networks, teacher="wan2.1-1.3b", count=1)
+    assert lines[:5] == [
+        "method   phased, for 4 steps with shift 3",
+        "samples  480 x 832 and 832 x 480, 33 frames",
+        "teacher  wan2.1-1.3b, with guidance 4.5",
+        "trained  student: LoRA of rank 8; critic: full fine-tuning",
+        "prompts  100 from pdmd",
+    ]
+
+
 def test_the_command_prints_memory_hours_and_dollars(monkeypatch, capsys):
     gpus = [GPU("small", 70, 1000, 10, utilisation=0.5), GPU("large", 90, 1000, 10, utilisation=0.5, price=2)]
     lines = printed(monkeypatch, capsys, gpus, "generator_steps=3", teacher="wan2.1-14b", count=8)
+    lines = lines[lines.index("") + 1 :]  # the plan comes first
     assert lines[0].split() == "GB of memory on each of 8 GPUs, at most 74.5".split()
     assert lines[1].split() == "a training step 74.5".split()
     parts = [line for line in lines if re.match(" {4}\\S", line)]

@@ -120,10 +120,11 @@ def unchecked_family_warning(teacher: Teacher) -> str:
     )
 
 
-def check_without_weights(source: ModelSource, config: Config, has_begun: bool, warn: Log) -> None:
+def check_without_weights(source: ModelSource, config: Config, has_begun: bool, warn: Log) -> PipelineTeacher:
     """Raise UserError for what training would refuse, as far as the pipeline's configuration files show it.
 
-    If the run `has_begun`, its prompts and its `start_from` were accepted then, and are not checked again.
+    Returns the run's teacher, without weights. If the run `has_begun`, its prompts and its `start_from` were accepted
+    then, and are not checked again.
     """
     from pdmd.teachers.adapters.fine_tune import check_fit, report_planned  # loads diffusers
 
@@ -151,6 +152,7 @@ def check_without_weights(source: ModelSource, config: Config, has_begun: bool, 
         _check_prompts(config, teacher)
         check_steps(config, teacher)
         describe_teacher(config, teacher, source)
+    return teacher
 
 
 def describe_teacher(config: Config, teacher: Teacher, source: ModelSource) -> None:

@@ -1,5 +1,7 @@
 """A wrong teacher must not train: the proof catches each way in which the teacher can differ from its pipeline."""
 
+import shutil
+
 import diffusers
 import pytest
 import torch
@@ -125,7 +127,6 @@ def test_a_pipeline_that_cuts_the_gradient_is_caught(stock, monkeypatch):
         ("model_index.json", {"_class_name": "StableDiffusionImg2ImgPipeline"}, "starts from a noisy copy of an image"),
         ("model_index.json", {"_class_name": "StableVideoDiffusionPipeline"}, "it takes no prompt"),
         ("model_index.json", {"_class_name": "NextYearsPipeline"}, "the installed diffusers does not have"),
-        ("model_index.json", {"unet_2": ["diffusers", "UNet2DConditionModel"]}, "has unet, unet_2"),
         ("model_index.json", {"scheduler": ["diffusers", "LCMScheduler"]}, "noise levels of its LCMScheduler"),
         ("scheduler/scheduler_config.json", {"thresholding": True}, "has thresholding"),
         ("pdmd.json", {"shift": 3}, "it has no time shift"),
@@ -141,6 +142,12 @@ def test_a_pipeline_that_cuts_the_gradient_is_caught(stock, monkeypatch):
 )
 def test_what_cannot_be_a_teacher_is_refused_before_the_start(changed, refused, file, keys, reason):
     assert reason in refused("train", "--teacher", changed("sd2", file, **keys), "--out", "run")
+
+
+def test_two_denoisers_are_refused(changed, refused):
+    folder = changed("sd2", "model_index.json", unet_2=["diffusers", "UNet2DConditionModel"])
+    shutil.copytree(folder / "unet", folder / "unet_2")
+    assert "has unet, unet_2" in refused("train", "--teacher", folder)
 
 
 @pytest.mark.parametrize(

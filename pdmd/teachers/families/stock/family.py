@@ -73,7 +73,7 @@ def _problem(pipeline_type: Any, parts: Sequence[str], denoisers: Sequence[str])
         return "it makes sound"
     if "ar_step" in parameters or "num_latent_frames_per_chunk" in parameters:
         return "it denoises a clip piece by piece, and a student makes the whole clip at once"
-    if "vision_language_encoder" in parts:
+    if "vision_language_encoder" in parts:  # GLM-Image
         return "a language model draws random tokens for each of its samples"
     if any("controlnet" in part or "adapter" in part for part in parts):
         return "it has a ControlNet or an adapter; distil its base model"
