@@ -200,9 +200,9 @@ def test_the_command_prints_the_plan_that_it_estimates(monkeypatch, capsys):
 def test_the_command_prints_memory_hours_and_dollars(monkeypatch, capsys):
     gpus = [GPU("small", 70, 1000, 10, utilisation=0.5), GPU("large", 90, 1000, 10, utilisation=0.5, price=2)]
     lines = printed(monkeypatch, capsys, gpus, "generator_steps=3", teacher="wan2.1-14b", count=8)
-    lines = lines[lines.index("") + 1 :]  # the plan comes first
-    assert lines[0].split() == "GB of memory on each of 8 GPUs, at most 74.5".split()
-    assert lines[1].split() == "a training step 74.5".split()
+    total, step_memory, *_ = lines[lines.index("") + 1 :]  # the plan comes first
+    assert total.split() == "GB of memory on each of 8 GPUs, at most 74.5".split()
+    assert step_memory.split() == "a training step 74.5".split()
     parts = [line for line in lines if re.match(" {4}\\S", line)]
     named = {line.strip().rsplit("  ", 1)[0].strip() for line in parts}
     assert named >= {estimate.FROZEN, estimate.STUDENT, estimate.CRITIC, estimate.ACTIVATIONS, estimate.GATHERED}
