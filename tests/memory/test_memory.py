@@ -191,7 +191,7 @@ def test_the_command_prints_the_plan_that_it_estimates(monkeypatch, capsys):
     assert lines[:5] == [
         "method   phased, for 4 steps with shift 3",
         "samples  480 x 832 and 832 x 480, 33 frames",
-        "teacher  wan2.1-1.3b, with guidance 4.5",
+        "teacher  guidance 4.5",
         "trained  student: LoRA of rank 8; critic: full fine-tuning",
         "prompts  100 from pdmd",
     ]

@@ -26,7 +26,7 @@ def plan_lines(config: Config, teacher: PipelineTeacher, size: Size) -> list[str
     rows = {
         "method": f"{config.method}, for {count(len(plan.experts), 'step')} {spacing}",
         "samples": size_of_samples(parse_sizes(config) or [size.resolution], size.frames),
-        "teacher": f"{visible(config.teacher)}, with {guidance_in_words(teacher.guidance, size.guided)}",
+        "teacher": guidance_in_words(teacher.guidance, size.guided),
         "trained": "; ".join(networks),
         "prompts": f"{count_prompts(config):,} from {visible(config.prompts or 'pdmd')}",
     }

@@ -33,6 +33,8 @@ NEEDS_CHAT_TEMPLATE = {
     "processor": re.compile(r"QwenImage21|NucleusMoE"),
     "text_tokenizer": re.compile(r"Cosmos3"),
 }
+#: The sign with which SentencePiece begins a word.
+WORD_START = "\N{LOWER ONE EIGHTH BLOCK}"
 #: The suffixes under which trainers save weights.
 TENSOR_SUFFIXES = (".safetensors", ".bin", ".pt", ".pth", ".ckpt")
 #: The variants that stand for the same weights in another precision. Any other, such as "non_ema", has its own weights.
@@ -128,13 +130,9 @@ def _read_tokenizer(folder: Path, class_name: str, state: tuple[int, ...]) -> tu
         part = part_class.from_pretrained(folder, trust_remote_code=False)
     tokenizer = getattr(part, "tokenizer", part)  # a processor wraps its tokenizer
     marks = set(tokenizer.all_special_tokens)
-    has_words = any(token[:1].isalnum() and token not in marks for token in _bare_tokens(tokenizer))
+    tokens = [token.removeprefix(WORD_START) for token in tokenizer.get_vocab() if token not in marks]
+    has_words = any(token[:1].isalnum() for token in tokens)
     return has_words, bool(getattr(part, "chat_template", None))
-
-
-def _bare_tokens(tokenizer: Any) -> list[str]:
-    """Return a tokenizer's tokens without the sign with which SentencePiece begins a word."""
-    return [token.removeprefix("\N{LOWER ONE EIGHTH BLOCK}") for token in tokenizer.get_vocab()]
 
 
 # Weights
