@@ -20,11 +20,11 @@ import json
 import sys
 from collections.abc import Sequence
 from dataclasses import replace
-from itertools import cycle, islice
+from itertools import chain, cycle, islice
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from pdmd.errors import UserError, visible
+from pdmd.errors import UserError, exit_as_error, visible
 from pdmd.flow_model import FlowModel
 from pdmd.io.checksums import json_sha256
 from pdmd.io.console.once import one_command
@@ -37,8 +37,6 @@ from ..suites import (
     ALL,
     DIVERSITY,
     FIRST_FRAMES,
-    MIXTURE,
-    UNCONDITIONAL,
     Suite,
     for_clips_only,
     for_editing,
@@ -60,6 +58,7 @@ if TYPE_CHECKING:
     from ..run import SuiteRun
     from ..running.request import Request
     from ..running.unloaded import LazyModel
+    from .benching.old_results import Marks
 
 
 def bench(**arguments: Any) -> None:
@@ -90,21 +89,21 @@ bench.__signature__ = inspect.signature(Options, eval_str=True)  # type: ignore[
 def run_bench(options: Options, call: Call | None = None) -> Measured:
     """Run the benchmark, and return its results and verdicts. `call` is None for the command line.
 
-    If a model fails, its result from an earlier run is marked as stale, so that nobody takes it for the new result.
+    A model's result from an earlier run is marked as stale until the new one is saved, so nobody takes it for that.
     """
-    from ..results.stale import marking_stale
+    from .benching.old_results import marking_stale
 
     with one_command(options.quiet), json_output(options.json) as write:
         comparison_files.clear_files(options)
         suites = checked_suites(options)
-        with marking_stale(_result_folders(options, suites), options.json, options.has_several_rows):
-            measured = _bench(options, suites, call)
+        with marking_stale(options, suites) as marks, exit_as_error("pdmd bench"):
+            measured = _bench(options, suites, call, marks)
         if measured.numbers:
             write(as_json(measured.numbers))
     return measured
 
 
-def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Measured:
+def _bench(options: Options, suites: Sequence[Suite], call: Call | None, marks: Marks) -> Measured:
     """Find the models, run each suite on them, and return the results. A dry run and the action prepare-i2v stop
     earlier, and return no results."""
     from pdmd.io.console.terminal import show
@@ -116,7 +115,7 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Meas
     call = call or Call()
 
     # 1. Refuse the bad input that shows at once.
-    check_models_exist(options, list(call.in_memory))
+    check_models_exist(options, list(call.in_memory), marks)
     chosen_compute(options)  # refuses an unknown device or dtype
     # `teacher_function` is the text of --teacher if that has the form FILE.py:FUNCTION. Step 2 runs the function.
     teacher_function = options.teacher if FUNCTION_NAME.fullmatch(options.teacher or "") else None
@@ -135,8 +134,9 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Meas
     if options.model:  # the name RUN/checkpoints stands for each checkpoint in that folder
         options = replace(options, model=with_each_checkpoint(options.model))
     # --teacher gives either the user's own module, or the new place of a teacher that has moved since training.
-    own_teacher, moved_teacher = read_teacher_option(call.teacher or options.teacher)
-    sources = find_models(options, call, own_teacher, moved_teacher)
+    with marks.looking_up(names_to_load if teacher_function else []):  # that function is a part of its students
+        own_teacher, moved_teacher = read_teacher_option(call.teacher or options.teacher)
+    sources = find_models(options, call, own_teacher, moved_teacher, marks)
 
     # Unconditional models and the Gaussian mixture take no prompts, so each kind has its own benchmark instead of a
     # suite. Only a Python caller who passes prompts can put such a model through a suite.
@@ -144,7 +144,7 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Meas
     for kind, bench_of_kind in WITHOUT_PROMPTS.items():
         sources_of_kind = [source for source in sources if source.kind == kind]
         if sources_of_kind and not forces_suite:
-            return bench_of_kind(options, sources_of_kind)
+            return bench_of_kind(options, sources_of_kind, marks)
 
     # 3. Make a request for each suite, and load the models.
     from .benching.advice import advise_on_bench_device, warn_of_single_images  # slow to import
@@ -156,6 +156,7 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Meas
         advise_on_bench_device(options, sources, chosen_compute(options).dtype, is_from_python)
     if names_to_load and not (options.quiet or options.dry_run):
         show(f"loading {', '.join(names_to_load)}")  # it can take minutes
+    marks.add(options.model or (), options.media or ())
     models = models_to_measure(options, sources, call, is_from_python) if sources else []
     requests = _with_length_and_batch_size(requests, options, sources, models)
     if options.action:  # the only action is prepare-i2v
@@ -165,6 +166,8 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Meas
 
     # 4. Complete the requests. That validates all of them before the first one runs.
     requests = _with_models(requests, options, models)
+    result_folders = list(chain.from_iterable(request.result_folders for request in requests))
+    marks.keep_only(result_folders)
     # A module has a `condition` if it takes prompts. Its own prompts are then used, unless the user has given others.
     teacher_module = own_teacher.module if own_teacher else None
     if teacher_module and teacher_module.condition and not options.prompts:
@@ -184,16 +187,18 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None) -> Meas
         requests = [replace(request, prompts=file) for request in requests]
 
     # 5. Run the suites one by one.
+    from ..generating.reuse import resumable
     from ..run import run_benchmark  # slow to import
 
     measured = Measured({}, [])
-    for request in requests:
-        run = _run(request, sources) if call.shows_results else run_benchmark(request)
-        comparison_files.write_files(options, run)
-        measured.numbers.update(comparison_files.numbers_of(options, run))
-        measured.results.extend(run.files)
-        for student, verdict in run.verdicts.items():
-            measured.verdicts[f"{student} ({request.suite.name})" if len(requests) > 1 else student] = verdict
+    with resumable(result_folders):
+        for request in requests:
+            run = _run(request, sources) if call.shows_results else run_benchmark(request)
+            comparison_files.write_files(options, run)
+            measured.numbers.update(comparison_files.numbers_of(options, run))
+            measured.results.extend(run.files)
+            for student, verdict in run.verdicts.items():
+                measured.verdicts[f"{student} ({request.suite.name})" if len(requests) > 1 else student] = verdict
     return measured
 
 
@@ -256,6 +261,7 @@ def _requests(options: Options, suites: Sequence[Suite], command: str, call: Cal
         "weights": named_files("--weights", options.weights or []),
         "shard": shard or own_shard(bool(options.model), options.device),
         "command": command,
+        "guesses_base": not (options.base or options.with_teacher),
         "metrics": () if options.dry_run else load_metrics(options.metric or ()),  # a dry run runs no user's code
         "media_first": _names_media_first() and not (options.with_teacher or options.wants_untrained),
     }
@@ -277,16 +283,6 @@ def _names_media_first() -> bool:
         if option in ("--media", "--model"):
             return option == "--media"
     return False
-
-
-def _result_folders(options: Options, suites: Sequence[Suite]) -> list[tuple[Path, str]]:
-    """Return the folders into which the benchmark may write results, each with the name of its suite."""
-    if options.action or options.dry_run:
-        return []
-    names = [suite.name for suite in suites]
-    if not options.suite:  # the models may turn out to take no prompts; their results then go under these names
-        names += [UNCONDITIONAL, MIXTURE]
-    return [(options.folder_of(name), name) for name in names]
 
 
 def _with_length_and_batch_size(

@@ -25,10 +25,11 @@ from .options import Call, Options
 
 if TYPE_CHECKING:
     from ...running.unloaded import LazyModel
+    from .old_results import Marks
 
 
 def find_models(
-    options: Options, call: Call, own_teacher: ModelSource | None, moved_teacher: MovedTeacher | None
+    options: Options, call: Call, own_teacher: ModelSource | None, moved_teacher: MovedTeacher | None, marks: Marks
 ) -> list[ModelSource]:
     """Return the source of each model in `options.model`.
 
@@ -41,11 +42,9 @@ def find_models(
     from pdmd.train.run_names import warn_of_newer_runs
     from pdmd.train.students.trained import check_is_used
 
-    from ...results.stale import working_on
-
     sources = []
     for name in options.model or []:
-        with working_on(name, has_options=own_teacher is not None or moved_teacher is not None):
+        with marks.looking_up([name]):
             sources.append(call.in_memory.get(name) or _find_model(name, options, own_teacher, moved_teacher))
     check_is_used(moved_teacher, sources)
     warn_of_newer_runs(name for name in options.model or [] if name not in call.in_memory)
