@@ -29,6 +29,8 @@ from pdmd.io.outputs import keeping_earlier, move_aside
 from pdmd.io.prompt_files.prompt_file import count
 from pdmd.io.prompt_files.prompt_set import Prompt
 from pdmd.io.records import differences
+from pdmd.teachers.sources.model_source import other_checksums_of
+from pdmd.teachers.sources.pipeline_folder import OTHER_FILES
 
 from ..samples.manifest import OTHER_SAMPLES, RANK_MANIFESTS, Sample, grouped, is_file, manifest_line, read_manifest
 from ..samples.record import GenerationRecord
@@ -54,7 +56,8 @@ def resume(generation: Generation, out: Path, wanted: Mapping[str, tuple[Prompt,
         make_room(out, record)  # sets another model's samples aside, and restores this model's earlier ones
     libraries = drop_outdated_samples(generation, out)
     # Reused samples keep the schedule that the record had for them.
-    write_record(out, record | recorded_schedule(out, record) | {LIBRARIES: libraries})
+    other_files = {OTHER_FILES: other_checksums_of(generation.model)}
+    write_record(out, record | recorded_schedule(out, record) | {LIBRARIES: libraries} | other_files)
     for half_written in (out / "media").glob(PART):
         half_written.unlink()
     merge_manifests(out, wanted, partial(_is_intact, out))

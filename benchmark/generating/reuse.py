@@ -8,6 +8,9 @@ A sample's identity covers the model's weights and settings. It leaves out two t
   an interrupted command resume.
 
 A base keeps its samples in both cases, since it is not judged.
+
+generation.json also has the checksums of a pipeline's vocabularies and of its model_index.json. If one has changed, the
+samples are another model's, so not even a base keeps them.
 """
 
 from __future__ import annotations
@@ -21,6 +24,8 @@ from pdmd.errors import OutOfMemory, causes, note, out_of_memory
 from pdmd.io.checksums import file_state
 from pdmd.io.files import write_text
 from pdmd.io.libraries.installed import SAMPLING, version_of
+from pdmd.teachers.sources.model_source import other_checksums_of
+from pdmd.teachers.sources.pipeline_folder import OTHER_FILES, changed_files
 
 from .earlier import earlier_result, has_samples, record_in, series_name, set_outdated_aside
 from .generation import Generation
@@ -36,6 +41,10 @@ Versions = dict[str, str | None]
 
 def drop_outdated_samples(generation: Generation, out: Path) -> Versions:
     """Set the samples in `out` aside if the model has to make them anew. Return the entry LIBRARIES of the record."""
+    changes = changed_files((record_in(out) or {}).get(OTHER_FILES), other_checksums_of(generation.model))
+    if changes and has_samples(out):
+        place = set_outdated_aside(out)
+        note(f"{out} had samples from before the model's {changes[0]} changed; they are now in {place}")
     today = _installed()
     unchanged = _unchanged_libraries(out) if has_samples(out) else today
     flag = out / UNFINISHED

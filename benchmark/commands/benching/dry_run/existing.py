@@ -24,6 +24,8 @@ from pdmd.teachers.adapters.fine_tune import added_identity, identity_of
 from pdmd.teachers.families.stock.arguments import argument_names
 from pdmd.teachers.sources.lora_files import local_lora_file
 from pdmd.teachers.sources.model_files import PIN
+from pdmd.teachers.sources.model_source import other_checksums_of
+from pdmd.teachers.sources.pipeline_folder import OTHER_FILES, changed_files
 from pdmd.teachers.sources.sampling import LEVELS, uses_guidance
 
 from ....generating.earlier import MANIFESTS, folders_with_samples, listed, record_in, way_back
@@ -58,6 +60,8 @@ def existing_samples(generation: Generation, model: PlannedModel, request: Reque
     for folder in folders:
         record = record_in(folder)
         if record is None or _other_settings(record, model) or _has_shifted_levels(record, model):
+            continue
+        if changed_files(record.get(OTHER_FILES), other_checksums_of(model)):
             continue
         if model.name != request.certain_base and not has_todays_libraries(folder):
             continue
