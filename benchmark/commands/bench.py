@@ -147,6 +147,7 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None, marks: 
             return bench_of_kind(options, sources_of_kind, marks)
 
     # 3. Make a request for each suite, and load the models.
+    from ..running.first_frames import check_no_dropped_inputs
     from .benching.advice import advise_on_bench_device, warn_of_single_images  # slow to import
 
     requests = _requests(options, suites, command, call)  # refuses bad input before a model is loaded
@@ -174,6 +175,8 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None, marks: 
         requests = [_with_module_prompts(teacher_module, request) for request in requests]
     requests = [_with_base(request, sources, options.dry_run) for request in requests]
     comparison_files.check_one_student(options, requests)
+    if options.prompts and models:  # all models take images, or none does
+        check_no_dropped_inputs(options.prompts, models[0])
     requests = _with_folders(requests)
     warn_for_requests(options, call.request, requests, sources)
     warn_of_single_images(requests, sources)

@@ -72,6 +72,7 @@ def sample_prompts(model: Any, job: PromptJob) -> None:
     from pdmd.sample import unread_text  # imports torch
 
     generation = _plan(model, job)
+    first_frames.check_no_dropped_inputs(job.file, model)
     texts = [(f"prompt {prompt.id}", prompt.text) for prompt in generation.prompts.prompts]
     warnings = [*unread_text(model, texts), *first_frames.shape_warnings(model, generation.prompts)]
     warnings.append(first_frames.unused_files(job.file, model, "--image" if job.images else ""))

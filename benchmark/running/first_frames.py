@@ -36,6 +36,7 @@ from pdmd.io.prompt_files.foreign_prompts import MEDIA
 from pdmd.io.prompt_files.image_columns import (
     DESCRIBED,
     described_images,
+    dropped_inputs,
     source_images,
     unused_columns,
     unused_file_columns,
@@ -287,6 +288,15 @@ def _how_to_supply(suite: Suite, model: Model, file: Path | None, limit: int | N
             return f"{problem}; put them into that folder as files ID.png, such as {undescribed[0]}.png{rename}"
     command = prepare_command(suite, model, file, limit, Path(FOLDER))
     return f"{problem}; make them with any text-to-image or text-to-video model, for example: {command}"
+
+
+def check_no_dropped_inputs(file: Path, model: Model) -> None:
+    """Raise UserError if a prompt file names inputs, such as control videos, that the model would not get."""
+    if columns := dropped_inputs(read_rows(file), model.first_frames, edits=model.frames == 1):
+        raise UserError(
+            f"{file}: {model.name} would not get the files in {' and '.join(map(repr, columns))}; to sample without "
+            "them, remove that column"
+        )
 
 
 def unused_files(file: Path, model: Model, replaced_by: str = "", names_samples: bool = False) -> str:

@@ -114,6 +114,15 @@ def test_the_benchmark_and_a_comparison_name_unused_columns(cli, capfd) -> None:
     assert capfd.readouterr().err.count("'cfg'") == 1
 
 
+@pytest.mark.parametrize("column", ["control_video", "pose", "edit_image"])
+def test_a_column_of_inputs_that_the_model_would_not_get_is_refused(cli, capfd, column: str) -> None:
+    Path("table.csv").write_text(f"prompt,{column}\na cat,cat.mp4\n")
+    bench = "bench", "--model=my.py:clip", "--suite=motion"
+    for command in ("sample", "my.py:clip"), bench, (*bench, "--dry-run"):
+        assert cli(*command, "--prompts=table.csv") == 2
+        assert f"would not get the files in '{column}'" in capfd.readouterr().err
+
+
 EIGHT = [f"a {word} circle" for word in "red green blue white yellow purple small large".split()]
 EDITS = {
     "deleted": EIGHT[:1] + EIGHT[2:],
