@@ -182,7 +182,11 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None, marks: 
     warn_of_single_images(requests, sources)
     if options.dry_run:
         from .benching.dry_run.cost import print_cost  # imports torch
+        from .benching.dry_run.plan_lines import plan_lines
 
+        planned: list[Any] = [model.load() for model in models]  # stand-ins without weights
+        for line in plan_lines(planned, [request.suite for request in requests], options.dtype or "bfloat16"):
+            print(line)
         print_cost(options, requests, models)
         return Measured({}, [])
     if call.prompts:  # written this late, so that a refused call leaves no file

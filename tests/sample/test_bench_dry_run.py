@@ -18,6 +18,7 @@ from pdmd.benchmark.running.request import Request
 from pdmd.benchmark.suites import load_prompts
 from pdmd.train.memory.machine import GB, read_gpus
 from pdmd.train.memory.sizes import find_size
+from tests.support import stock_pipelines
 from tests.support.foreign_models import DMD2, write_settings
 from tests.support.hub import serving
 from tests.support.short_settings import ONE_UPDATE
@@ -184,3 +185,21 @@ def test_a_refused_dry_run_marks_no_result_as_stale(in_models, bench, refused, t
     assert "leave out --json" in refused("bench", "--dry-run", "--model=wan", "--json=cost.json")
     assert "leave out --dry-run" in refused("bench", "--dry-run", "--model=ddpm")
     assert "your own module" in refused("bench", "--dry-run", "--model=wan", "--teacher=mine.py:make")
+
+
+def test_it_prints_the_plan_and_the_gpus_that_fit(cli, capfd) -> None:
+    """The 14 billion weights alone take 29 GB, which is more than an RTX 4090 has."""
+    assert cli("bench", "--model=wan2.1-14b", "--steps=20", "--guidance=4", "--shift=6", "--dry-run") == 0
+    plan, memory, *_ = capfd.readouterr().out.splitlines()
+    assert plan == "wan2.1-14b: 20 steps of euler, guidance 4, shift 6; 480 x 832, 81 frames"
+    assert 29 < int(memory.split()[2]) < 40
+    assert "H100" in memory
+    assert "RTX 4090" not in memory
+
+
+@pytest.mark.parametrize("dry_run", [[], ["--dry-run"]])
+def test_it_refuses_the_negative_prompt_that_the_run_refuses(tmp_path, refused, dry_run) -> None:
+    """FLUX.1 has no CFG by default, which no file states."""
+    model = stock_pipelines.save(stock_pipelines.flux1, tmp_path / "flux")
+    line = refused("bench", "--model", model, "--suite=diversity", "--negative-prompt=blurry", *dry_run)
+    assert "samples without guidance" in line

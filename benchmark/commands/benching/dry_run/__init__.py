@@ -1,8 +1,9 @@
 """Estimates what a benchmark would cost, for `pdmd bench --dry-run`. It loads no weights, and writes nothing. Start
 with cost.py.
 
-cost.py       counts the samples that each model has to make, estimates their time and price, and prints the tables
-planned.py    finds a model by its name, and describes it from its configuration files
-existing.py   counts the existing samples that the benchmark would reuse
-downloads.py  lists what would be downloaded
+cost.py        counts the samples that each model has to make, estimates their time and price, and prints the tables
+planned.py     finds a model by its name, and describes it from its configuration files
+plan_lines.py  says how each model would be sampled, and on which GPUs it fits
+existing.py    counts the existing samples that the benchmark would reuse
+downloads.py   lists what would be downloaded
 """

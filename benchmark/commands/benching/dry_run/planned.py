@@ -29,6 +29,7 @@ from pdmd.io.user_code.function_name import FUNCTION_NAME
 from pdmd.sample.foreign.fastwan import FastWanPipeline, FastWanScheduler
 from pdmd.sample.foreign.function_model import DEFAULT_FPS
 from pdmd.sample.foreign.noise import noise_order
+from pdmd.sample.foreign.unused_options import default_guidance
 from pdmd.sample.resolve import resolve
 from pdmd.teachers import MODULE, Compute
 from pdmd.teachers.adapters.fine_tune import report_planned
@@ -296,7 +297,7 @@ def _with_settings(model: PlannedModel, settings: Settings) -> PlannedModel:
     requested, architecture = model.requested, model.architecture
     steps = requested.get("steps") or settings.steps
     takes_euler_steps = requested.get("sampler") == EULER
-    ignores_guidance = model.source.pipeline.files.index.get("is_distilled") and not takes_euler_steps
+    ignores_guidance = model.source.pipeline.ignores_guidance and not takes_euler_steps
     has_cfg = not ignores_guidance and (architecture is None or architecture.guided)
     identity = model.identity | {"steps": steps}
     is_student = identity["kind"] != "teacher"
@@ -322,9 +323,7 @@ def _defaults_of_call(source: ModelSource, requested: RequestedSettings) -> Sett
     steps = guidance = None
     if pipeline_class:
         steps = arguments.default_of_argument(pipeline_class, "num_inference_steps")
-        guidance = arguments.default_of_argument(
-            pipeline_class, arguments.GuidanceConvention.of(pipeline_class).argument
-        )
+        guidance = default_guidance(source, pipeline_class)
     frames = 1 if source.pipeline.makes_only_images else 0
     takes_image = bool(TAKES_IMAGE.search(source.pipeline.files.class_name))
     defaults = Settings(
