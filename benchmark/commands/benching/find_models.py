@@ -19,7 +19,6 @@ from pdmd.errors import UserError, visible
 from pdmd.io.user_code.function_name import FUNCTION_NAME
 from pdmd.teachers import Compute, compute_in
 from pdmd.teachers.sources.model_source import FUNCTION, ModelSource, MovedTeacher
-from pdmd.teachers.sources.sampling import spacing_options
 
 from .options import Call, Options
 
@@ -98,26 +97,17 @@ def models_to_measure(
     options ask for. Print how each model is sampled."""
     from pdmd.io.console.terminal import show
 
-    from .rows import SamplingOptions, UndistilledTeachers, plan_models
+    from .rows import plan_models
 
-    overrides = SamplingOptions(
-        compute=chosen_compute(options),
-        steps=options.steps or (),
-        guidance=options.guidance,
-        negative_prompt=options.negative_prompt,
-        lora=options.lora or (),
-        strengths=options.lora_strength or (),
-        scheduler=options.scheduler,
-        spacing=spacing_options(options.shift, options.timesteps),
-        height=options.height,
-        width=options.width,
-        dtype=options.dtype,
-        in_place=call.modules,
-        is_from_python=is_from_python,
-        dry_run=options.dry_run,
-    )
-    untrained = UndistilledTeachers(options.untrained_calls or (), options.untrained_solver or ())
-    models = plan_models(sources, overrides, options.with_teacher, untrained if options.wants_untrained else None)
+    def compute_of(source: ModelSource) -> Compute:
+        """A module and its students run in the module's precision by default, as they do in training. A module that
+        was passed to `pdmd.bench` stays on its device."""
+        compute, module = chosen_compute(options), source.module
+        if module is None:
+            return compute
+        return compute_in(module.device if module in call.modules else compute.device, options.dtype or module.dtype)
+
+    models = plan_models(sources, options, compute_of, is_from_python)
     for model in models:
         is_undistilled = model.identity.get("untrained")  # its name already says how it is sampled
         if not options.quiet and model.sampling and not is_undistilled:

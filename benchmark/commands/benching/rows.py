@@ -24,7 +24,7 @@ each of these steps has a section below. The "overrides" are the options that ch
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import chain
@@ -36,19 +36,19 @@ from pdmd.io.checksums import json_sha256
 from pdmd.io.console.terminal import log
 from pdmd.io.files import identity_without_path
 from pdmd.io.modes import sampling_modes
-from pdmd.teachers import MODULE, PIPELINE, Compute, compute_in
+from pdmd.teachers import MODULE, PIPELINE, Compute
 from pdmd.teachers.sources.lora_files import short_name
 from pdmd.teachers.sources.model_source import FUNCTION, ModelSource
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder
-from pdmd.teachers.sources.sampling import EULER, SAMPLING_KEYS, Origin
+from pdmd.teachers.sources.sampling import EULER, SAMPLING_KEYS, Origin, spacing_options
 from pdmd.train.students.base_model import base_of
 from pdmd.train.students.training_teacher import run_of, training_teacher
 
 from ...generating.earlier import TEACHER_SUFFIX
 from ...running.unloaded import Group, LazyModel, Memory
+from .options import Options
 
 if TYPE_CHECKING:
-    from pdmd.flow_model import FlowModel
     from pdmd.sample import Model
 
 #: The `kind` of a model that the caller of `pdmd.bench` has loaded already.
@@ -56,28 +56,24 @@ LOADED = "loaded"
 
 
 def plan_models(
-    sources: Sequence[ModelSource],
-    overrides: SamplingOptions,
-    with_teacher: bool,
-    untrained: UndistilledTeachers | None = None,
+    sources: Sequence[ModelSource], options: Options, compute_of: Callable[[ModelSource], Compute], is_from_python: bool
 ) -> list[LazyModel]:
-    """Return the models in the order of the result table. Only the first model stays in memory. With `with_teacher`,
+    """Return the models in the order of the result table. Only the first model stays in memory. With --with-teacher,
     the teacher comes first, and the others are judged against it.
 
-    `untrained` asks for the undistilled teachers. They are made from the teacher, and follow it in the table. So asking
-    for them implies `with_teacher` if there are students or LoRAs. If no teacher is added, they are made from the first
-    named model.
+    The undistilled teachers are made from the teacher, and follow it in the table. So asking for them implies
+    --with-teacher if there are students or LoRAs. If no teacher is added, they are made from the first named model.
 
     Each model is loaded once here, so that none fails after hours of sampling the others. Raises UserError if a model
     cannot be loaded, if an override fits no model, or if the teacher cannot be found.
     """
     # Plan the rows. A missing teacher is found out here, before minutes of loading.
     has_students = any(source.student for source in sources)
-    has_lora = bool(overrides.lora) or any(source.loras for source in sources)
-    if untrained and (has_students or has_lora):  # these rows are made from the teacher, so it has to be added
-        with_teacher = True
-    rows = rows_of_named_models(sources, overrides, teacher_takes_overrides=with_teacher and has_students)
-    teacher = teacher_row(rows, overrides) if with_teacher else None
+    has_lora = bool(options.lora) or any(source.loras for source in sources)
+    untrained = options.wants_untrained
+    with_teacher = options.with_teacher or (untrained and (has_students or has_lora))
+    rows = rows_of_named_models(sources, options, is_from_python, teacher_takes_overrides=with_teacher and has_students)
+    teacher = teacher_row(rows, options) if with_teacher else None
     if teacher and has_students:
         rows = [with_euler_steps_if_teacher(teacher.source, row) for row in rows]
     if untrained and teacher:  # the undistilled teachers take pdmd's Euler steps, so their teacher does too
@@ -90,11 +86,13 @@ def plan_models(
     models_by_row: list[list[LazyModel]] = []
     for row in reversed(rows):
         serves_as_teacher = row is rows[0] and not teacher
-        models_by_row.insert(0, _load_row_once(row, memory, overrides, untrained if serves_as_teacher else None))
+        row_models = _load_row_once(row, memory, options, compute_of(row.source), untrained and serves_as_teacher)
+        models_by_row.insert(0, row_models)
     models = list(chain.from_iterable(models_by_row))
     if teacher:
         teacher = sized_like_first_student(teacher, rows, models_by_row)
-        models = _teacher_first(_load_row_once(teacher, memory, overrides, untrained), models)
+        teacher_models = _load_row_once(teacher, memory, options, compute_of(teacher.source), untrained)
+        models = _teacher_first(teacher_models, models)
     _give_functions_a_domain(models)
     return models
 
@@ -124,60 +122,6 @@ class Row:
 
 
 @dataclass(frozen=True)
-class SamplingOptions:
-    """How the command line overrides the models' settings. None, or an empty collection, keeps a model's setting.
-
-    compute     the device and the precision in which models run
-    steps       the numbers of sampling steps; several make a sweep
-    strengths   the strengths of the LoRAs; several make a sweep
-    spacing     the settings from --shift or --timesteps
-    dtype       the precision, if the user has stated one
-    in_place    the modules that were passed to `pdmd.bench`, which run on the device where they already are
-    dry_run     whether each model is only planned from its configuration files, and not loaded
-    """
-
-    compute: Compute
-    steps: Sequence[int] = ()
-    guidance: float | None = None
-    negative_prompt: str | None = None
-    lora: Sequence[str] = ()
-    strengths: Sequence[float] = ()
-    scheduler: str | None = None
-    spacing: Mapping[str, Any] = field(default_factory=dict)
-    height: int | None = None
-    width: int | None = None
-    dtype: str | None = None
-    in_place: Sequence[FlowModel] = ()
-    is_from_python: bool = False
-    dry_run: bool = False
-
-    def compute_of(self, source: ModelSource) -> Compute:
-        """Return the device and the precision for a model. A module and its students run in the module's precision by
-        default, as they do in training."""
-        module = source.module
-        if module is None:
-            return self.compute
-        device = module.device if module in self.in_place else self.compute.device
-        return compute_in(device, self.dtype or module.dtype)
-
-    def applied_to(self, source: ModelSource) -> Row:
-        """Return a row for the model with the user's steps, guidance and negative prompt. Several numbers of steps
-        become the row's sweep."""
-        steps = self.steps[0] if len(set(self.steps)) == 1 else None
-        source = source.with_options(steps=steps, guidance=self.guidance, negative_prompt=self.negative_prompt)
-        return Row(source, sweep=self.steps)
-
-
-@dataclass(frozen=True)
-class UndistilledTeachers:
-    """The undistilled teachers that the user asks for: their NFE (`calls`) and their `solvers`. An empty sequence
-    stands for the defaults."""
-
-    calls: Sequence[int] = ()
-    solvers: Sequence[str] = ()
-
-
-@dataclass(frozen=True)
 class InMemory(ModelSource):
     """The source of a `model` that is passed to `pdmd.bench` in Python: a function, or a model that is loaded."""
 
@@ -193,7 +137,7 @@ class InMemory(ModelSource):
 
 
 def rows_of_named_models(
-    sources: Sequence[ModelSource], overrides: SamplingOptions, teacher_takes_overrides: bool
+    sources: Sequence[ModelSource], options: Options, is_from_python: bool, teacher_takes_overrides: bool
 ) -> list[Row]:
     """Return a row for each named model, and for each LoRA strength of a pipeline.
 
@@ -206,31 +150,39 @@ def rows_of_named_models(
     With neither a pipeline nor such a teacher, --steps would be ignored in silence. So the students and functions then
     get the overrides, and loading them raises an error that explains why they take none.
     """
-    sources = [source.with_options(height=overrides.height, width=overrides.width) for source in sources]
+    sources = [source.with_options(height=options.height, width=options.width) for source in sources]
     pipelines = [source for source in sources if is_pipeline(source)]
     students = [source for source in sources if source.student]
-    if overrides.strengths and not overrides.lora and not any(source.loras for source in pipelines or students):
+    if options.lora_strength and not options.lora and not any(source.loras for source in pipelines or students):
         raise UserError("--lora-strength needs a LoRA: add --lora FILE, or leave it out")
-    if overrides.lora:
+    if options.lora:
         _say_who_gets_lora(sources, pipelines or students)
-    if not pipelines and overrides.scheduler:
+    if not pipelines and options.scheduler:
         raise UserError("--scheduler changes a pipeline, but no student or function; name one with --model")
-    if not pipelines and overrides.spacing:
+    if not pipelines and (options.shift is not None or options.timesteps is not None):
         raise UserError("--shift and --timesteps change a pipeline, but no student or function; name one with --model")
     rows = []
     for source in sources:
         if is_pipeline(source) and source.kind == MODULE:
-            rows += [replace(row, name="") for row in _rows_of_pipeline(source, overrides)]  # a module keeps its name
+            rows += [replace(row, name="") for row in _rows_of_pipeline(source, options)]  # a module keeps its name
         elif is_pipeline(source):
-            rows += _rows_of_pipeline(_with_shared_noise_or_size(source, sources, overrides.is_from_python), overrides)
+            rows += _rows_of_pipeline(_with_shared_noise_or_size(source, sources, is_from_python), options)
         elif pipelines:  # a student or function next to a pipeline, which takes the overrides
             rows.append(Row(source))
         else:  # a student or function, and no pipeline is named
-            own_rows = _rows_with_lora(source, overrides) if source.student else [Row(source)]
+            own_rows = _rows_with_lora(source, options) if source.student else [Row(source)]
             if not teacher_takes_overrides:  # loading this model will then refuse any override that is set
-                own_rows = [replace(overrides.applied_to(row.source), name=row.name) for row in own_rows]
+                own_rows = [replace(_row_with_overrides(row.source, options), name=row.name) for row in own_rows]
             rows += own_rows
     return rows
+
+
+def _row_with_overrides(source: ModelSource, options: Options) -> Row:
+    """Return a row with the user's steps, guidance and negative prompt. Several numbers of steps become its sweep."""
+    sweep = options.steps or ()
+    steps = sweep[0] if len(set(sweep)) == 1 else None
+    source = source.with_options(steps=steps, guidance=options.guidance, negative_prompt=options.negative_prompt)
+    return Row(source, sweep=sweep)
 
 
 def _say_who_gets_lora(sources: Sequence[ModelSource], takers: Sequence[ModelSource]) -> None:
@@ -251,20 +203,22 @@ def is_pipeline(source: ModelSource) -> bool:
     return not source.student and source.kind not in (FUNCTION, LOADED)
 
 
-def _rows_of_pipeline(source: ModelSource, overrides: SamplingOptions) -> list[Row]:
+def _rows_of_pipeline(source: ModelSource, options: Options) -> list[Row]:
     """Return the pipeline with the overrides, as one row for each LoRA strength."""
-    if overrides.lora or source.loras:  # record the base, which --with-teacher may add later
+    if options.lora or source.loras:  # record the base, which --with-teacher may add later
         source = replace(source, alias_of=source.without_alias)
-    source = source.with_options(scheduler=overrides.scheduler, **overrides.spacing)
-    return [replace(overrides.applied_to(row.source), name=row.name) for row in _rows_with_lora(source, overrides)]
+    source = source.with_options(scheduler=options.scheduler, **spacing_options(options.shift, options.timesteps))
+    return [
+        replace(_row_with_overrides(row.source, options), name=row.name) for row in _rows_with_lora(source, options)
+    ]
 
 
-def _rows_with_lora(source: ModelSource, overrides: SamplingOptions) -> list[Row]:
+def _rows_with_lora(source: ModelSource, options: Options) -> list[Row]:
     """Return the model with the --lora files, as one row for each strength. A row is named after the model and these
     files. In a sweep of strengths, the name ends in "-strength-0.5" or the like."""
-    source = source.with_options(lora=overrides.lora or None)
-    name = name_with_loras(source, overrides.lora)
-    strengths: list[float | None] = list(dict.fromkeys(overrides.strengths)) if source.loras else []
+    source = source.with_options(lora=options.lora or None)
+    name = name_with_loras(source, options.lora or ())
+    strengths: list[float | None] = list(dict.fromkeys(options.lora_strength or ())) if source.loras else []
     rows = []
     for strength in strengths or [None]:
         suffix = f"-strength-{strength:g}" if len(strengths) > 1 else ""
@@ -313,7 +267,7 @@ def _with_shared_noise_or_size(
 # --- The row that --with-teacher adds
 
 
-def teacher_row(rows: Sequence[Row], overrides: SamplingOptions) -> Row:
+def teacher_row(rows: Sequence[Row], options: Options) -> Row:
     """Return the row that --with-teacher adds, which is the students' teacher. Without students, it is the base to
     which the other models add a LoRA or other settings.
 
@@ -321,7 +275,7 @@ def teacher_row(rows: Sequence[Row], overrides: SamplingOptions) -> Row:
     """
     students = [row.source for row in rows if row.source.student]
     if students:
-        return _teacher_of_students(students, overrides)
+        return _teacher_of_students(students, options)
     first, *others = [row.source for row in rows if row.source.alias_of]
     for other in others:
         if other.spec != first.spec:
@@ -330,10 +284,10 @@ def teacher_row(rows: Sequence[Row], overrides: SamplingOptions) -> Row:
     return Row(base_of(first))
 
 
-def _teacher_of_students(students: Sequence[ModelSource], overrides: SamplingOptions) -> Row:
+def _teacher_of_students(students: Sequence[ModelSource], options: Options) -> Row:
     """Return the row of the students' common teacher. A LoRA that is added to the students is added to it too."""
     added_loras = _common_added_loras(students)
-    teacher = _common_teacher(students, _overrides_for_teacher(overrides, added_loras))
+    teacher = _common_teacher(students, _overrides_for_teacher(options, added_loras))
     # A student that has been moved out of its training run's folder may have no record of the guidance.
     if "guidance" not in teacher.source.options and not run_of(students[0]):
         log(f"{students[0].name} does not record its teacher's guidance: using the default, or add --guidance W")
@@ -363,23 +317,23 @@ def _common_added_loras(students: Sequence[ModelSource]) -> _AddedLoras:
     return first
 
 
-def _overrides_for_teacher(command_line: SamplingOptions, students_loras: _AddedLoras) -> SamplingOptions:
+def _overrides_for_teacher(command_line: Options, students_loras: _AddedLoras) -> Options:
     """Return the overrides that the added teacher gets: usually all, but none if --lora has gone to a pipeline."""
     lora_went_to_a_pipeline = bool(command_line.lora) and not students_loras.files
-    return SamplingOptions(command_line.compute) if lora_went_to_a_pipeline else command_line
+    return Options() if lora_went_to_a_pipeline else command_line
 
 
-def _common_teacher(students: Sequence[ModelSource], overrides: SamplingOptions) -> Row:
+def _common_teacher(students: Sequence[ModelSource], options: Options) -> Row:
     """Return the teacher's row, with the fine-tune and the CFG of the students' training.
 
     Raises UserError if the students differ in their teacher's weights, fine-tune, settings or guidance.
     """
     first, *others = students
-    teacher = overrides.applied_to(training_teacher(first))
-    traits = _teacher_traits(first, teacher, overrides)
+    teacher = _row_with_overrides(training_teacher(first), options)
+    traits = _teacher_traits(first, teacher, options)
     for other in others:
-        other_teacher = overrides.applied_to(training_teacher(other))
-        if _teacher_traits(other, other_teacher, overrides) != traits:
+        other_teacher = _row_with_overrides(training_teacher(other), options)
+        if _teacher_traits(other, other_teacher, options) != traits:
             raise UserError(
                 f"{first.name} and {other.name} differ in their teacher, its fine-tune or its guidance; "
                 "measure one at a time, or name a teacher with --model in place of --with-teacher"
@@ -387,12 +341,12 @@ def _common_teacher(students: Sequence[ModelSource], overrides: SamplingOptions)
     return teacher
 
 
-def _teacher_traits(source: ModelSource, teacher: Row, overrides: SamplingOptions) -> dict[str, Any]:
+def _teacher_traits(source: ModelSource, teacher: Row, options: Options) -> dict[str, Any]:
     """Return what must be equal for two students to share a teacher. `source` is a student, and `teacher` its row."""
     assert source.student
     recorded_in_training = source.student.teacher
     traits = {key: recorded_in_training.get(key) for key in ("sha256", "fine_tune", "settings")}
-    if overrides.negative_prompt is None:
+    if options.negative_prompt is None:
         traits["negative_prompt"] = recorded_in_training.get("negative_prompt")
     traits["guidance"] = teacher.source.options.get("guidance")
     return traits
@@ -435,21 +389,21 @@ def with_euler_steps(row: Row) -> Row:
 
 
 def _load_row_once(
-    row: Row, memory: Memory, overrides: SamplingOptions, untrained: UndistilledTeachers | None
+    row: Row, memory: Memory, options: Options, compute: Compute, with_untrained: bool
 ) -> list[LazyModel]:
     """Load each model of a row, and return LazyModels that describe the models and can load them again.
 
-    A row has several models if it is a sweep. The first model is loaded last, so that it stays in `memory`. The
-    `untrained` rows follow the first model.
+    A row has several models if it is a sweep. The first model is loaded last, so that it stays in `memory`.
+    `with_untrained` adds the undistilled teachers after it.
     """
     is_built_in = "domain" in row.source.settings  # as for the module `pans` and its students
     runs_user_code = row.source.kind in (FUNCTION, LOADED) or (row.source.kind == MODULE and not is_built_in)
-    load_row = _plan_without_loading if overrides.dry_run else _load
+    load_row = _plan_without_loading if options.dry_run else _load
     variants = _sweep(row)
     models: list[LazyModel] = []
     for variant in reversed(variants):
-        undistilled = untrained if variant is variants[0] else None
-        load = partial(load_row, variant, overrides.compute_of(row.source), undistilled)
+        untrained = options if with_untrained and variant is variants[0] else None
+        load = partial(load_row, variant, compute, untrained)
         models = memory.lazy_models_of(Group(load, runs_user_code)) + models
     return models
 
@@ -467,8 +421,8 @@ def _sweep(row: Row) -> list[Row]:
     ]
 
 
-def _load(row: Row, compute: Compute, untrained: UndistilledTeachers | None) -> list[Model]:
-    """Load a row's model. Return that model, followed by its `untrained` rows if any are asked for."""
+def _load(row: Row, compute: Compute, untrained: Options | None) -> list[Model]:
+    """Load a row's model. Return that model, followed by the undistilled teachers that `untrained` asks for."""
     from pdmd.sample import load_model, load_source
 
     source = row.source
@@ -483,17 +437,21 @@ def _load(row: Row, compute: Compute, untrained: UndistilledTeachers | None) -> 
         return _with_undistilled(model, untrained) if untrained else [model]
 
 
-def _plan_without_loading(row: Row, compute: Compute, untrained: UndistilledTeachers | None) -> list[Any]:
+def _plan_without_loading(row: Row, compute: Compute, untrained: Options | None) -> list[Any]:
     """Return what `_load` would return, but as the stand-ins of a dry run, which have no weights."""
     from .dry_run.planned import plan_loaded, plan_model, with_untrained_rows
 
     source = row.source
     model = plan_loaded(source, source.model) if isinstance(source, InMemory) else plan_model(source, compute)
     model.name = (row.name or model.name) + row.suffix
-    return with_untrained_rows(model, untrained.calls, untrained.solvers) if untrained else [model]
+    return (
+        with_untrained_rows(model, untrained.untrained_calls or (), untrained.untrained_solver or ())
+        if untrained
+        else [model]
+    )
 
 
-def _with_undistilled(teacher: Model, untrained: UndistilledTeachers) -> list[Model]:
+def _with_undistilled(teacher: Model, untrained: Options) -> list[Model]:
     """Return the teacher, followed by the undistilled teachers. Raises UserError if the model is not a teacher that
     pdmd's samplers can run."""
     from pdmd.sample import Guided
@@ -504,7 +462,7 @@ def _with_undistilled(teacher: Model, untrained: UndistilledTeachers) -> list[Mo
         raise OptionError(
             f"--with-untrained needs a teacher with pdmd's own steps as the first model, not {teacher.name}"
         )
-    return [teacher, *untrained_rows(teacher, untrained.calls, untrained.solvers)]
+    return [teacher, *untrained_rows(teacher, untrained.untrained_calls or (), untrained.untrained_solver or ())]
 
 
 def _teacher_first(teacher_models: Sequence[LazyModel], models: Sequence[LazyModel]) -> list[LazyModel]:
