@@ -179,7 +179,7 @@ def rows_of_named_models(
 
 def _row_with_overrides(source: ModelSource, options: Options) -> Row:
     """Return a row with the user's steps, guidance and negative prompt. Several numbers of steps become its sweep."""
-    sweep = options.steps or ()
+    sweep = options.steps or []
     steps = sweep[0] if len(set(sweep)) == 1 else None
     source = source.with_options(steps=steps, guidance=options.guidance, negative_prompt=options.negative_prompt)
     return Row(source, sweep=sweep)
