@@ -444,11 +444,9 @@ def _plan_without_loading(row: Row, compute: Compute, untrained: Options | None)
     source = row.source
     model = plan_loaded(source, source.model) if isinstance(source, InMemory) else plan_model(source, compute)
     model.name = (row.name or model.name) + row.suffix
-    return (
-        with_untrained_rows(model, untrained.untrained_calls or (), untrained.untrained_solver or ())
-        if untrained
-        else [model]
-    )
+    if not untrained:
+        return [model]
+    return with_untrained_rows(model, untrained.untrained_calls or (), untrained.untrained_solver or ())
 
 
 def _with_undistilled(teacher: Model, untrained: Options) -> list[Model]:

@@ -262,7 +262,8 @@ class ModelSource:
     checkpoint     for the student in a training checkpoint: that checkpoint. The `files` are then temporary
     teacher_of     for a student's teacher: that student. The teacher must agree with what the student has recorded
     recorded_loras for the teacher of a run or a student: how its LoRA files were merged in training
-    recorded_guidance  for the teacher of a run: its CFG scale in training, if the run's settings would give another
+    recorded_guidance
+                   for the teacher of a run: its CFG scale in training, if the run's settings would give another
     needed_by      for a LoRA student's base: the `spec` of each student through which it was reached. This stops an
                    endless chain of bases, in which a damaged student names itself
     alias_of       for an alias: the model that its pdmd.json names as `base`. An alias always counts as a teacher
