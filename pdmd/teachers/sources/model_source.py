@@ -49,6 +49,7 @@ from pdmd.teachers.sources.built_in import (
     is_built_in,
 )
 from pdmd.teachers.sources.download import small_files
+from pdmd.teachers.sources.folder_checks import check_parts, check_weights
 from pdmd.teachers.sources.kinds import TAKES_IMAGE, is_variance_preserving, length_argument, pipeline_class
 from pdmd.teachers.sources.lora_files import check_lora
 from pdmd.teachers.sources.model_files import (
@@ -90,14 +91,15 @@ BLUEPRINT_FILES = ("transformer/config.json", "vae/config.json", SCHEDULER_CONFI
 # From a name to a ModelSource
 
 
-def find_model(name: str, pin: str = "", module: FlowModel | None = None) -> ModelSource:
-    """Resolve a built-in name, a folder, a run, a single file or a hub id.
+def find_model(name: str, pin: str = "", module: FlowModel | None = None, sha256: object = None) -> ModelSource:
+    """Resolve a built-in name, a folder, a run, a single file or a hub id, and check the model's folder.
 
-    If the model is on the hub, its small files are downloaded. `pin` is the commit that a run or a student has recorded
-    for the model. The student of a user's own module needs that `module`, since its folder has no code.
+    If the model is on the hub, its small files are downloaded. `pin` and `sha256` are the commit and the checksum that
+    a run or a student has recorded for the model. The student of a user's own module needs that `module`, since its
+    folder has no code.
 
-    Raises UserError if there is no such model, if a small file is damaged, or if the hub fails while the cache lacks
-    the model. It also refuses training checkpoints and unfinished runs; `find_trained` resolves those.
+    Raises UserError if there is no such model, if its folder is damaged, or if the hub fails while the cache lacks the
+    model. It also refuses training checkpoints and unfinished runs; `find_trained` resolves those.
     """
     check_name(name)
     if alias := read_alias(name):
@@ -110,6 +112,7 @@ def find_model(name: str, pin: str = "", module: FlowModel | None = None) -> Mod
         teacher = _built_in_module(source.student.teacher["domain"])
         source = replace(source, module=teacher.module, settings=teacher.settings)
     _require_libraries(source)
+    _check_folder(source.without_alias, sha256)
     if source.kind == MODULE and (module or source.module) is None:
         raise needs_module(name)
     if source.kind != MODULE and module is not None:
@@ -196,7 +199,8 @@ def find_teacher(name: str, recorded: Mapping[str, Any], student: object, moved:
     if moved and moved.has_weights(recorded.get("sha256")):
         return replace(moved.source.as_recorded(recorded), moved_teacher=moved)
     try:
-        return replace(find_model(name, str(recorded.get(PIN, ""))).as_recorded(recorded), moved_teacher=moved)
+        teacher = find_model(name, str(recorded.get(PIN, "")), sha256=recorded.get("sha256"))
+        return replace(teacher.as_recorded(recorded), moved_teacher=moved)
     except LibraryError:
         raise
     except UserError as error:
@@ -224,7 +228,7 @@ def _local_model_with_weights(recorded: Mapping[str, Any], name: str) -> ModelSo
     if not is_local:
         return None
     with suppress(UserError):  # a damaged model does not have those weights
-        model = find_model(name, pin)
+        model = find_model(name, pin, sha256=recorded.get("sha256"))
         if not model.needs_download and model.may_have_weights(recorded.get("sha256")):
             return model.without_alias
     return None
@@ -258,6 +262,8 @@ class ModelSource:
     checkpoint     for the student in a training checkpoint: that checkpoint. The `files` are then temporary
     teacher_of     for a student's teacher: that student. The teacher must agree with what the student has recorded
     recorded_loras for the teacher of a run or a student: how its LoRA files were merged in training
+    recorded_guidance
+                   for the teacher of a run: its CFG scale in training, if the run's settings would give another
     needed_by      for a LoRA student's base: the `spec` of each student through which it was reached. This stops an
                    endless chain of bases, in which a damaged student names itself
     alias_of       for an alias: the model that its pdmd.json names as `base`. An alias always counts as a teacher
@@ -281,6 +287,7 @@ class ModelSource:
     module: FlowModel | None = None
     moved_teacher: MovedTeacher | None = None
     recorded_loras: RecordedLoras | None = None
+    recorded_guidance: float | None = None
 
     @property
     def short_name(self) -> str:
@@ -396,7 +403,12 @@ class ModelSource:
     def is_distilled(self) -> bool:
         """Whether it needs few steps already: it is a student of pdmd, or its name or model_index.json says so."""
         model = self.without_alias
-        return bool(model.student or self.files.index.get("is_distilled")) or needs_few_steps(model.name)
+        return bool(model.student or self.ignores_guidance) or needs_few_steps(model.name)
+
+    @property
+    def ignores_guidance(self) -> bool:
+        """Whether its model_index.json turns CFG off in its pipeline, as that of FLUX.2-klein does."""
+        return bool(self.files.index.get("is_distilled"))
 
     @cached_property
     def blueprint(self) -> Blueprint:
@@ -404,10 +416,12 @@ class ModelSource:
         if self.planned:
             return self.planned
         files = self.files
-        if "text_encoder" not in files.parts:
-            raise UserError(f"{self.name} has no text_encoder in its {INDEX}")
+        for part in "text_encoder", "transformer", "vae":
+            if part not in files.parts:
+                raise UserError(f"{self.name} has no {part} in its {INDEX}")
         transformer, vae, scheduler, encoder = (read_table(files.path / name) for name in BLUEPRINT_FILES)
-        encoder["_class_name"] = files.parts["text_encoder"][1]
+        for part, config in ("transformer", transformer), ("vae", vae), ("text_encoder", encoder):
+            config["_class_name"] = files.parts[part][1]  # as in diffusers, whatever class the configuration names
         return Blueprint(files.class_name, files.options, transformer, vae, scheduler, encoder)
 
     @property
@@ -541,10 +555,12 @@ class ModelSource:
             missing = self._missing_files()
             if missing:
                 raise hub.HubError(f"the cache lacks {missing[0]} of {self.name}, and pdmd {self.snapshot.failure}")
-        self.files.check_classes(self.name)  # before the download, which is wasted if a network cannot be loaded
         if self.snapshot:
+            is_unchecked = self.needs_download
             self.snapshot.download(self.large_files)
             self.snapshot.keep_for_offline_use()
+            if is_unchecked:
+                check_weights(self.files, self.large_files)
         refuse_pointers(self.folder / file for file in self.large_files)  # a clone without Git LFS has only pointers
         if self.student:
             check_student(self.folder)
@@ -587,6 +603,14 @@ class MovedTeacher:
 
     source: ModelSource
     has_weights: Callable[[object], bool]
+
+
+def other_checksums_of(model: object) -> dict[str, str]:
+    """Return `PipelineFolder.other_checksums` for a loaded teacher or model; empty if it is not a pipeline."""
+    source = getattr(getattr(model, "teacher", model), "source", None)
+    if isinstance(source, ModelSource) and source.kind == PIPELINE:
+        return source.pipeline.files.other_checksums
+    return {}
 
 
 # Aliases
@@ -704,6 +728,22 @@ def _built_in_module(name: str) -> ModelSource:
     module = domain_of(name).module()
     assert module
     return replace(of_module(module), settings={"domain": name})
+
+
+def _check_folder(model: ModelSource, recorded_sha256: object) -> None:
+    """Raise UserError if a pipeline's folder is damaged. A built-in teacher is checked by its checksums instead."""
+    files = model.files
+    if not files.index or model.name in SHIPPED:
+        return
+    check_parts(model.name, files)
+    try:
+        # Of a model on the hub, only the files that pdmd downloads count, whatever else is in the cache.
+        check_weights(files, model.large_files if model.snapshot else files.names)
+    except UserError:
+        # If a run or a student has recorded these very weights, it is clear which are meant. Its checksum may even
+        # cover both of two sets, so that removing one would cost it its teacher.
+        if not (recorded_sha256 and files.sha256 == recorded_sha256):
+            raise
 
 
 def _require_libraries(source: ModelSource) -> None:

@@ -13,12 +13,10 @@ record the checksums, to notice later if their teacher has changed.
 from __future__ import annotations
 
 import hashlib
-import os
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
-from importlib import import_module
 from importlib.util import find_spec
 from pathlib import Path, PurePosixPath
 from typing import Any
@@ -26,7 +24,6 @@ from typing import Any
 from pdmd.errors import UserError, first_line
 from pdmd.io.checksums import cached_sha256, json_sha256, sha256
 from pdmd.io.files import cache_folder, parse_json
-from pdmd.io.libraries.requirements import LibraryError, missing_class
 from pdmd.io.network.hub import INDEX, MODULAR_INDEX, shards_in
 from pdmd.upgrade.identities import earlier_weights_sha256s
 
@@ -50,6 +47,8 @@ WEIGHTS = re.compile(r"\.(safetensors|bin)(\.(.+\.)?json)?$")
 LOADED_NAME = re.compile(r"(diffusion_pytorch_model|pytorch_model|model)(-\d+-of-\d+)?\.")
 #: The suffixes of configurations and vocabularies.
 SMALL_SUFFIXES = (".json", ".txt", ".model", ".jinja")
+#: The key under which runs and samples record `PipelineFolder.other_checksums`.
+OTHER_FILES = "other_files"
 #: This file says how a language model writes text, so a model that only encodes prompts does not need it.
 GENERATION_CONFIG = "generation_config.json"
 
@@ -215,22 +214,6 @@ class PipelineFolder:
                 lacking.append(f"the weights of {part}")
         return [what for what in lacking if not what.endswith(SAFETY_CHECKER)]
 
-    def check_classes(self, model: str) -> None:
-        """Check that the pipeline's networks can be loaded safely. `model` is its name in messages.
-
-        Raises LibraryError if diffusers or transformers is too old to have the class of a network. Raises UserError if
-        a network's configuration would make transformers run an attention kernel from the hub, unless the user has
-        allowed that.
-        """
-        for part, (library, name) in self.parts.items():
-            if library in LIBRARIES and self.is_network(part) and not hasattr(import_module(library), name):
-                raise LibraryError(f"the {part} of {model} is a {name}, {missing_class(library)}")
-            kernel = str(self.config(f"{part}/config.json").get("attn_implementation"))
-            # A kernel comes from the hub if it is named as owner/name, or if it replaces a missing flash_attn.
-            is_from_hub = "/" in kernel or ("flash" in kernel and not find_spec("flash_attn"))
-            if is_from_hub and os.environ.get("USE_HUB_KERNELS", "").upper() not in ("1", "ON", "YES", "TRUE"):
-                raise UserError(f"the {part} of {model} runs {kernel} from the hub; to allow that: USE_HUB_KERNELS=YES")
-
     def has_all(self, weights: Sequence[str]) -> bool:
         """Return whether these downloaded files are a network's complete weights: a whole file, or all shards."""
         for file in weights:
@@ -272,6 +255,22 @@ class PipelineFolder:
         templates = {file: sha256(self.path / file) for file in files if "/chat_template." in file}
         return json_sha256([options, templates], sort_keys=True) if templates else options
 
+    @cached_property
+    def other_checksums(self) -> dict[str, str]:
+        """The checksums of the files that change a sample, and that the two hashes above leave out, by their names.
+
+        These are the vocabularies, and the parts and options in model_index.json. They are recorded beside a model's
+        identity and not in it, so that a stored run or sample without them is still recognised.
+        """
+        if self.is_converted or not self.index:  # the files of a converted checkpoint differ with diffusers' version
+            return {}
+        checksums = {INDEX: json_sha256([self.parts, self.options], sort_keys=True)}
+        for part in self.parts:
+            for file in [] if self.is_network(part) else self.small_files_of(part):
+                if file.endswith(SMALL_SUFFIXES) and not file.endswith("config.json"):
+                    checksums[file] = sha256(self.path / file)
+        return checksums
+
     def options_sha256(self, files: Iterable[str]) -> str:
         """Return one hash over the configuration files among `files`, without their private keys and versions.
 
@@ -285,6 +284,13 @@ class PipelineFolder:
                     key: value for key, value in entries if not key.startswith("_") and "version" not in key
                 }
         return "" if self.is_converted else json_sha256(options, sort_keys=True)
+
+
+def changed_files(recorded: object, checksums: Mapping[str, str]) -> list[str]:
+    """Return the files whose `other_checksums` differ from the `recorded` ones. Without a record, none differs."""
+    if not isinstance(recorded, dict):
+        return []
+    return sorted(file for file in {*recorded, *checksums} if recorded.get(file) != checksums.get(file))
 
 
 def variant_of(file: str) -> str | None:
