@@ -42,7 +42,8 @@ def check_missing(results: AlignedResults) -> tuple[Check, ...]:
     """Return one check that counts what the student lacks, or no check if it lacks little or nothing.
 
     failed     if the student lacks a whole prompt, or has an unreadable sample
-    undecided  if it lacks more than MAX_DAMAGED_SHARE (5 %) of the base's material: seeds, frames, or the right size
+    undecided  if it lacks more than MAX_DAMAGED_SHARE (5 %) of the base's material: seeds, frames, or the right size.
+               The same holds if no sample of a prompt can be read
 
     Another tool's files may be odd, so the same share of them may be unreadable.
     """
@@ -57,9 +58,13 @@ def check_missing(results: AlignedResults) -> tuple[Check, ...]:
     tolerated = MAX_DAMAGED_SHARE * total + ROUNDING
     lacks_prompt = any(gap.prompt not in student.by_prompt for gap in gaps)
     unreadable = sum(gap.lack is Lack.UNREADABLE for gap in gaps)
+    has_unseen_prompt = any(
+        gap.lack is Lack.UNREADABLE and all(row["frames"] == "0" for row in student.by_prompt[gap.prompt])
+        for gap in gaps
+    )
     if lacks_prompt or unreadable > (tolerated if student.is_from_another_tool else 0):
         status = FAILED
-    elif sum(gap.share for gap in gaps) > tolerated:
+    elif has_unseen_prompt or sum(gap.share for gap in gaps) > tolerated:
         status = UNDECIDED
     else:
         return ()

@@ -144,6 +144,19 @@ def test_a_pass_names_the_students_unreadable_files_in_its_headline() -> None:
     assert "1 of 24 images cannot be read (cat_seed3.png)" in comparison.summary[0]
 
 
+def test_a_prompt_without_a_readable_sample_does_not_pass() -> None:
+    """The 2 files are under 5 % of all."""
+    for side, gain in ("base", 1), ("student", 0.99):
+        shutil.rmtree(side)
+        for prompt, seed in np.ndindex(24, 2):
+            write_png(Path(side, f"scene{prompt}_seed{seed}.png"), (gain * picture(prompt, seed)).astype(np.uint8))
+    for seed in range(2):
+        Path("student", f"scene5_seed{seed}.png").write_bytes(b"")
+    comparison = compare()
+    assert comparison.verdict == "undecided"
+    assert "cannot be read" in comparison.summary[0]
+
+
 def test_an_unreadable_file_of_the_base_is_not_the_students_fault() -> None:
     Path("base", "cat_seed2.png").write_bytes(b"")
     comparison = compare()
