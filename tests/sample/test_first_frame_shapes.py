@@ -74,4 +74,7 @@ def test_ti2v_as_published_points_to_its_remedy(tmp_path, refused) -> None:
     for column in "control_path", "control_video", "Depth map":
         with pytest.raises(UserError, match=f"would drop the files in '{column}'"):
             check_columns_are_used(teacher, [("line 2", {"text": "a", column: "a.mp4"})], tmp_path / "list.csv")
+    nested = {"text": "a", "pose": {"bytes": None, "path": "a.png"}}
+    with pytest.raises(UserError, match="would drop the files in 'pose'"):
+        check_columns_are_used(teacher, [("line 2", nested)], tmp_path / "list.csv")
     check_columns_are_used(teacher, [("line 2", {"text": "a", "video": "a.mp4"})], tmp_path / "list.csv")  # a data set

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 import diffusers
+import peft
 import pytest
 import torch
 import transformers
@@ -69,6 +70,11 @@ def adapter_layers(model: Path) -> None:
     pipeline.transformer.save_pretrained(model / "transformer")
 
 
+def adapter_beside_weights(model: Path) -> None:
+    net = diffusers.WanTransformer3DModel.from_pretrained(model / "transformer")
+    peft.get_peft_model(net, peft.LoraConfig(r=4, target_modules=["to_q"])).save_pretrained(model / "transformer")
+
+
 def without_vocabulary(class_name: str) -> Callable[[Path], None]:
     def damage(model: Path) -> None:
         (model / "tokenizer/tokenizer.json").unlink()
@@ -100,6 +106,7 @@ FAULTS = {
     "a file with another name": ("wan2.1", file_with_another_name, TWO_SETS),
     "shards of .bin": ("wan2.1", shards_of_bin, "shards of .bin"),
     "adapter layers": ("wan2.1", adapter_layers, "layers of a LoRA adapter"),
+    "an adapter beside the weights": ("wan2.1", adapter_beside_weights, "has a LoRA adapter"),
     "T5 without words": ("wan2.1", without_vocabulary("T5Tokenizer"), NO_WORDS),
     "CLIP without words": ("wan2.1", without_vocabulary("CLIPTokenizer"), NO_WORDS),
     "Qwen without words": ("z-image", without_vocabulary("Qwen2Tokenizer"), NO_WORDS),
@@ -107,6 +114,7 @@ FAULTS = {
     "Z-Image without its template": ("z-image", without_template, "no chat template"),
     "FLUX.2 without its template": ("flux2-klein", without_template, "no chat template"),
     "no boundary": ("wan2.2", with_index(boundary_ratio=None), "no boundary_ratio"),
+    "a timestep as the boundary": ("wan2.2", with_index(boundary_ratio=875), "between 0 and 1"),
     "unnamed transformer": ("wan2.2", with_index(boundary_ratio=None, transformer_2=[None, None]), "does not name"),
     "one transformer": ("wan2.1", with_index(boundary_ratio=0.8), "no transformer_2"),
     "no autoencoder": ("wan2.1", lambda model: shutil.rmtree(model / "vae"), "lacks vae"),

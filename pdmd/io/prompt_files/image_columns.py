@@ -143,6 +143,8 @@ def unused_columns(rows: Sequence[Row], used: Collection[str]) -> list[str]:
 
 
 def _names_media(cell: Any) -> bool:
+    if isinstance(cell, Mapping):  # Hugging Face stores an image as {"bytes": null, "path": "1.png"}
+        return any(map(_names_media, cell.values()))
     return any(name.lower().endswith(MEDIA) for name in file_names(cell))
 
 

@@ -59,6 +59,11 @@ def check_parts(name: str, files: PipelineFolder) -> None:
                 f"{files.path / part} has its weights in shards of .bin, which diffusers does not find; load that "
                 "network with use_safetensors=False, and write it again with save_pretrained"
             )
+        elif library == "diffusers" and f"{part}/adapter_config.json" in files.names:
+            raise UserError(
+                f"{files.path / part} has a LoRA adapter, which diffusers would ignore there; move its two files to "
+                "another folder, and give that as the model's LoRA"
+            )
 
 
 def _check_classes(name: str, files: PipelineFolder) -> None:
@@ -79,7 +84,8 @@ def _check_classes(name: str, files: PipelineFolder) -> None:
 def _check_second_transformer(name: str, files: PipelineFolder) -> None:
     """Raise UserError unless a second transformer, as in Wan2.2, comes with the noise level at which it takes over."""
     is_named = "transformer_2" in files.parts
-    has_boundary = files.options.get("boundary_ratio") is not None
+    boundary = files.options.get("boundary_ratio")
+    has_boundary = boundary is not None
     is_student = STUDENT_FILE in files.names or STUDENT_MARK in files.index  # its student.json names its experts
     if is_named and not has_boundary:
         raise UserError(
@@ -95,6 +101,11 @@ def _check_second_transformer(name: str, files: PipelineFolder) -> None:
         raise UserError(
             f"{name} has a boundary_ratio in its {INDEX}, but no transformer_2 for the steps below it; add that "
             "transformer, or remove the entry"
+        )
+    if isinstance(boundary, int | float) and not 0 < boundary <= 1 and not is_student:
+        raise UserError(
+            f"{name} has the boundary_ratio {boundary:g} in its {INDEX}, so one transformer would never be used; give "
+            "a noise level between 0 and 1, such as 0.875"
         )
 
 

@@ -65,7 +65,7 @@ def test_a_network_is_left_out_but_no_required_gate_is_lost(downloaded, cli, cap
 
     # A gate that the user insists on is refused before the work, and also for stored results.
     Path("gates.toml").write_text("[gate.prompt_match]\nmargin = 0.1\n[gate.sharpness]\nmargin = 0.3\n")
-    for command in [*BENCH, WITHOUT], ["compare", "out/my-make", "out/my-same"]:
+    for command in ["compare", "out/my-make", "out/my-same"], [*BENCH, WITHOUT, "--out=refused"]:
         assert cli(*command, "--gates=gates.toml") == 2
         assert "--without prompt_match" in printed(capfd)
 
