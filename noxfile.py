@@ -25,8 +25,6 @@ The first run of a session installs the versions in constraints.txt, which takes
 Without a GPU, set PIP_EXTRA_INDEX_URL as docs/install.md says: the package index's torch brings gigabytes of CUDA.
 """
 
-from __future__ import annotations
-
 import os
 import platform
 import re

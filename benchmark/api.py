@@ -16,7 +16,7 @@ libraries draw random numbers when they are imported, so the imports are inside 
 `restoring_bars` turns Hugging Face's progress bars on again if pdmd has turned them off.
 """
 
-from __future__ import annotations
+from __future__ import annotations  # or inspect.signature would fail on the types that are imported late
 
 import sys
 from collections.abc import Callable, Iterable, Iterator

@@ -14,8 +14,6 @@ Old samples are reused only as far as pdmd can tell that the model would make th
 exception, since its clips are the cost of a benchmark (generating/reuse.py).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Any

@@ -8,8 +8,6 @@
 A label is the name under which a report shows a model. render/ has the record, its wording and its layouts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any

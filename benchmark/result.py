@@ -9,8 +9,6 @@ results/schema.py has the schema, and `load(path)` reads it. A comparison (judge
 result can be kept as a baseline without its samples.
 """
 
-from __future__ import annotations
-
 from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any

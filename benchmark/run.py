@@ -13,8 +13,6 @@ result. The results are judged against one of them, the base, by gates, which sa
 Locks, ranks and rounds are in running/, which also loads the metrics' networks, such as RAFT.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path

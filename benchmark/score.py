@@ -24,8 +24,6 @@ Each formula is a function, except that `of_flow` is a class with add(pair) and 
 a metric.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from functools import partial
 

@@ -4,8 +4,6 @@ The unit of observation is the prompt, except that `subset_interval` can also ta
 reports/gates says how often each interval and test is right.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass
 

@@ -11,8 +11,6 @@ To add a suite:
    DIS, so a metric of flow needs two optional gates: one under its own name for RAFT, and one ending in _dis for DIS.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from importlib.resources import files

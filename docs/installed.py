@@ -5,8 +5,6 @@ step points links to code at the installed files, copies the reports and example
 pdmd/docs/more/, and turns the remaining links into plain text.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shutil

@@ -4,8 +4,6 @@ The exit codes are 0 when a command is done, 1 if a gate has failed, 2 for bad i
 the command was interrupted and has saved its state.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from copy import copy

@@ -5,8 +5,6 @@ to a level t, from 0 (clean) to 1 (pure noise), and the teacher and the critic a
 inputs as a Batch. The `plan` describes the method, and a `phase` is the part of the student's steps that is trained.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import dataclass, fields, replace
 from enum import IntEnum

@@ -8,8 +8,6 @@ because shapes can mislead: layers may have equal shapes, and experts may have d
 a function to try, so it has to go by the shapes.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -12,8 +12,6 @@ any float dtype; results are float32.
 Sources: Phased DMD, arXiv 2510.27684, for the subinterval; rectified flow and SD3 for the rest.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import pairwise
 

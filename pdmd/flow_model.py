@@ -1,6 +1,6 @@
 """Defines `pdmd.FlowModel`, with which a user describes their own torch module as a teacher for `pdmd.distill`."""
 
-from __future__ import annotations
+from __future__ import annotations  # or inspect.signature would fail on the types that are imported late
 
 from collections.abc import Callable, Sequence
 from dataclasses import KW_ONLY, dataclass, field

@@ -8,8 +8,6 @@ and `sample.x0` is the student's estimate of the clean sample. Adding the noise 
 equations, T is the guided teacher's velocity at x_t, and F is the critic's.
 """
 
-from __future__ import annotations
-
 from torch import Tensor
 
 from pdmd import flow

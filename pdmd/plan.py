@@ -26,8 +26,6 @@ arXiv 2510.27684. `stepwise` is pdmd's own method. It stops the gradient between
 small steps lead, as SFD does, arXiv 2409.19681, but starts these steps from the student's sample.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, replace

@@ -1,6 +1,6 @@
 """What the trainer needs from a teacher. `pdmd.teachers.load_teacher` returns such a teacher for any model."""
 
-from __future__ import annotations
+from __future__ import annotations  # or inspect.signature would fail on the types that are imported late
 
 from abc import abstractmethod
 from collections.abc import Sequence

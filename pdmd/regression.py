@@ -9,8 +9,6 @@ The entry point is `follow_teacher`. `nets` holds the teacher and the student, `
 networks, its "experts". A `group` is a few micro-batches, each with its `share` of the batch.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import nullcontext
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Rollouts: the student's steps from noise to the samples x_s at the end of a phase."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from itertools import pairwise

@@ -23,8 +23,6 @@ In the methods below, a "step" is one update of the student, and its "row" is th
 and interprets config.json.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import json
 import os

@@ -11,8 +11,6 @@ stop the run. Micro-batches come in groups, usually of one, and a larger group o
 again. Neither micro-batches nor groups change the result.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 

@@ -9,8 +9,6 @@ A large teacher may have several networks, its "experts", each for a range of no
 GPU are offloaded, and moving one back is slow. Groups exist so that an update moves each expert only once.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass, replace

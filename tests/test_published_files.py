@@ -3,8 +3,6 @@
 Each test works in the home folder of USER, and then searches the bytes of all files that it would publish.
 """
 
-from __future__ import annotations
-
 import json
 import shutil
 import sys

@@ -5,8 +5,6 @@ scene. A frame is given as the luma of its cells: a grey picture of about 30 cel
 its structure is compared, which is its luma without the local mean.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import cv2

@@ -6,8 +6,6 @@ If you change how cells are computed, raise STATISTICS_VERSION in scoring/cache.
 results/signatures.py, since both hold cells that were computed earlier.
 """
 
-from __future__ import annotations
-
 from functools import lru_cache
 
 import cv2

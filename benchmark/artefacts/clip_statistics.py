@@ -22,8 +22,6 @@ These statistics only serve to detect artefacts. A number that is averaged over 
 a metric and belongs in metrics/. If you change or add a statistic, raise STATISTICS_VERSION in scoring/cache.py.
 """
 
-from __future__ import annotations
-
 import math
 import statistics
 from collections.abc import Iterator, Sequence

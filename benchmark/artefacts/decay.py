@@ -10,8 +10,6 @@ Motion changes colours too, so some sound clips exceed the limits, and a model o
 change that a prompt asks for, such as a sunrise, has the same pixels as decay, so it counts too.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 

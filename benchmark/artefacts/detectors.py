@@ -29,8 +29,6 @@ STATISTICS_VERSION in scoring/cache.py. Name it in the detector's `needs`, since
 reports/artefacts/README.md in the repository says how the thresholds were chosen.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field

@@ -15,8 +15,6 @@ A stored result keeps a "signature" of each sample: the cells of its key frames,
 the files are gone, `differences_of_signatures` measures what it can in those.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import zip_longest

@@ -16,8 +16,6 @@ To add a count, write its detector in detectors.py, and add a row to FAULTS and 
 every report take it from there. Code tells faults apart by their rows, and never by their words.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import numpy as np

@@ -5,8 +5,6 @@ Scoring stores them for each sample, and detectors.py finds artefacts in them, s
 If you change or add a statistic, raise STATISTICS_VERSION in scoring/cache.py.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import cv2

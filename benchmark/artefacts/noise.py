@@ -7,8 +7,6 @@ Gravel and foliage come close to noise. So a sample only counts as noise if its 
 blobs are missed if fewer than about 16 of them span the short side.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -24,8 +24,6 @@ The limits were tuned on the 62 harmless pairs in reports/pairs. In the comments
 worst value among those pairs. A "cache" there is a speed-up that reuses a network's outputs between steps.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 

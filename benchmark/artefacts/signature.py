@@ -5,8 +5,6 @@ with a mean colour and an amount of detail for each cell. A "timeline" has four 
 green and blue, and its "step", the mean difference from the frame before.
 """
 
-from __future__ import annotations
-
 import base64
 from dataclasses import dataclass
 

@@ -13,8 +13,6 @@ its "partner", the other model's clip for the same prompt.
 `own_change` is the same share from a direct search. It decides for the pairs in which the estimator finds no flow.
 """
 
-from __future__ import annotations
-
 import contextlib
 from collections.abc import Callable, Sequence
 from itertools import pairwise

@@ -7,8 +7,6 @@ As in VBench's dynamic degree, these are measured in pairs of frames that are `i
 how many pixels the fastest 5 % of the picture move.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 

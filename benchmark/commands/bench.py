@@ -13,8 +13,6 @@ wrapped in a FlowModel. A `Call` holds what only the Python function `pdmd.bench
 Most imports stand inside the functions, so that `pdmd --help` starts quickly.
 """
 
-from __future__ import annotations
-
 import inspect
 import json
 import sys

@@ -8,8 +8,6 @@ SameSeedComparison  each sample against the base's sample from the same seed
 SetComparison       two sets of images that have no pairs
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass

@@ -8,8 +8,6 @@ They are compared in one of three ways: prompt by prompt, sample by sample from 
 that have no pairs.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager

@@ -1,7 +1,5 @@
 """The command `pdmd history`."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated
 

@@ -4,8 +4,6 @@ It converts its arguments into the command's `Options`. What the options cannot 
 Python object or a list of prompts, goes into a `Call`. It then passes both to `run_bench` in bench.py.
 """
 
-from __future__ import annotations
-
 import os
 import tempfile
 from collections.abc import Mapping, Sequence

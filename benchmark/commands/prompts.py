@@ -1,7 +1,5 @@
 """The command `pdmd prompts`, which prints or saves a suite's prompts for another tool to sample."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The command `pdmd report`, which puts stored results into one table, and judges them against a base among them."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated

@@ -8,8 +8,6 @@ A model with `first_frames` takes an input image for each prompt. A test world i
 which can draw such images from their descriptions.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Sequence
 from dataclasses import dataclass, replace

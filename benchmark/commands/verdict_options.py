@@ -1,7 +1,5 @@
 """The options by which `pdmd bench` and `pdmd compare` turn their verdicts into an exit code."""
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Mapping
 from typing import Annotated

@@ -11,8 +11,6 @@ it too. Nothing that is replaced is lost:
     BASELINE/earlier/     all other baselines
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime

@@ -8,8 +8,6 @@ Both classes here offer the same three things: `count` is the number of images, 
 `left_out` describes what else the file holds.
 """
 
-from __future__ import annotations
-
 import math
 import tempfile
 import zipfile

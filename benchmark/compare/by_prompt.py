@@ -8,8 +8,6 @@ Each of the two sides is a folder of samples, or a result: the result.json and C
 4. `judge` applies the gates. A gate fails if the student has lost more in one metric than the gate's margin allows.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any

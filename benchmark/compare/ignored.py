@@ -11,8 +11,6 @@ The two "sides" are a base model and its student. Each is a folder of samples, o
 A "suite" is a set of prompts with its metrics, and "gates" are the limits on the student's loss in each metric.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Mapping, Sequence
 from pathlib import Path

@@ -13,8 +13,6 @@ row that applies decides:
 are measured.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any

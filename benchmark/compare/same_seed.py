@@ -9,8 +9,6 @@ the base is a reference, and the student's sample from the same prompt and seed 
 This module finds the pairs of files, and ../same_seed/ judges each pair.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path

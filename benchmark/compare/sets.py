@@ -6,8 +6,6 @@ distance, precision and coverage. These metrics are only reported. The compariso
 files, or for a visible artefact in nearly all of the student's images.
 """
 
-from __future__ import annotations
-
 import statistics
 from collections.abc import Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext

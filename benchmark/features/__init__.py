@@ -1,7 +1,5 @@
 """The networks and the estimators of optical flow that metrics are computed with. README.md has the map."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from pathlib import Path
 from pkgutil import resolve_name

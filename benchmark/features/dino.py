@@ -7,8 +7,6 @@ An embedding is the CLS token after the final norm: `pooler_output` in transform
 libraries are slow to import, so they are imported when a network is needed.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from functools import cached_property

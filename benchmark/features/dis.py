@@ -11,8 +11,6 @@ Each class yields a clip's flow from its method `pairs`, and `dis_version` retur
 dis-2 follow its class, and those of dis-1 are near the end. reports/speed/README.md has the errors of the versions.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator
 from typing import Any
 

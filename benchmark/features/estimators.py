@@ -5,8 +5,6 @@ weights, such as DINOv2. A `FlowEstimator`, such as RAFT, yields a `PairFlow`, t
 each pair of a clip's frames. The functions at the end resize and warp frames for the estimators of flow.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable, Iterator
 from functools import lru_cache

@@ -8,8 +8,6 @@ the trunk runs once for each image, and the pairs are formed from its features. 
 passes.
 """
 
-from __future__ import annotations
-
 import pickletools
 import warnings
 from collections.abc import Mapping

@@ -9,8 +9,6 @@ with a Gaussian filter. It uses the exact GELU, not the tanh approximation. And 
 variance is divided by n - 1, not by n.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from itertools import islice

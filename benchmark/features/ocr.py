@@ -4,8 +4,6 @@ The model runs in rapidocr, whose package has the weights. Only the suite `text`
 are imported when the first image is read.
 """
 
-from __future__ import annotations
-
 import logging
 from collections.abc import Iterable
 from functools import cached_property

@@ -5,8 +5,6 @@ Code that loads or calls a network does so inside `guarded`, which turns an opti
 reason.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 

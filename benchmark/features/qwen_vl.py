@@ -5,8 +5,6 @@ answers "Yes". The model is Qwen2.5-VL or Qwen3-VL, through transformers. The qu
 clip, are those of t2v_metrics 3.1 for `qwen2.5-vl-7b`. Start at `QwenVL.shows`.
 """
 
-from __future__ import annotations
-
 import gc
 import hashlib
 import math

@@ -17,8 +17,6 @@ This file has its own forward pass, for four savings that change the result only
 The network stays in float32. In bfloat16, the flow of a pixel would be off by 1 % (random weights, 20 iterations).
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence

@@ -5,8 +5,6 @@ For the samples of that world, this encoder takes the place of DINOv3 and LPIPS,
 the package, and torch is imported only when such a sample is measured.
 """
 
-from __future__ import annotations
-
 from functools import cached_property
 from typing import TYPE_CHECKING, Any
 

@@ -13,8 +13,6 @@ decides. Two things to know:
 VBench requires numpy < 2 and transformers 4.33, which conflicts with pdmd, so it is installed without them.
 """
 
-from __future__ import annotations
-
 import io
 import math
 import tempfile

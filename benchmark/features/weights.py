@@ -8,8 +8,6 @@ such as "raft", and `paths` holds the user's `--weights` options by that name. A
 second variant that is used only on request. "The hub" alone means Hugging Face's.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import sys

@@ -4,8 +4,6 @@ These are the weights of the networks behind the benchmark's metrics. The argume
 of the table SOURCES, which has each network's title and the advice for error messages.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ A network may have an alternative, a second variant that the user chooses by giv
 trunk of LPIPS has one: `--weights lpips_trunk=timm/vgg16.tv_in1k` replaces AlexNet by VGG-16.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 TORCH_HUB_URL = "https://download.pytorch.org/models/"

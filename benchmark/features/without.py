@@ -1,8 +1,6 @@
 """The option --without METRIC, which leaves out a metric's network. That network is neither downloaded nor run, so its
 other metrics are left out too."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 
 from pdmd.errors import UserError, check_known

@@ -8,8 +8,6 @@ A "record" is the content of a folder's generation.json, which says how its samp
 of one model with the same settings and the same file of prompts. `out` holds one series at a time.
 """
 
-from __future__ import annotations
-
 import re
 import shutil
 from collections import Counter

@@ -8,8 +8,6 @@
 A model has an identity too, which is a dict with the checksum of its weights and its sampling settings.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass

@@ -12,8 +12,6 @@ generate.py calls `resume` first, `note_finished` after each file, and `finish_o
 the folder, and `wanted` maps the identity of each sample that the run asks for to its prompt and seed.
 """
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Callable, Iterable, Mapping, Sequence

@@ -13,8 +13,6 @@ generation.json also has the checksums of a pipeline's vocabularies and of its m
 samples are another model's, so not even a base keeps them.
 """
 
-from __future__ import annotations
-
 import errno
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress

@@ -3,8 +3,6 @@
 Without torchrun the shard is ALONE, so the same code serves one process and many.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable
 from dataclasses import dataclass

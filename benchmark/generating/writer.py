@@ -8,8 +8,6 @@ Writing overlaps with sampling only if the model leaves the CPU free. If the mod
 does not know on which device it computes, so it measures how busy the CPU is during a call.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 import time

@@ -4,8 +4,6 @@ The natural base of a student is its teacher. So `pdmd report student/ teacher/`
 although it is named second. `why_swapped` lets `pdmd compare` refuse two sides in the wrong order.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

@@ -4,8 +4,6 @@ The optical flow of a clip comes from its camera and from its subjects. The repo
 of them has lost the motion. It affects a gate in one case only, which is `without_blame_for_camera`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

@@ -4,8 +4,6 @@
 is no such gap. In these functions, `judged` names the metrics whose gates were applied.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from pdmd.errors import listed, suggest

@@ -7,8 +7,6 @@ The records are public, and their fields go into the JSON. Where a field has ano
 `base`, a property with that key serves users' scripts.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass, replace
 from enum import Enum, auto

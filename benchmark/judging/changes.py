@@ -10,8 +10,6 @@ base. So three records describe a student whose flow has fallen by a quarter:
 Most metrics have one loss, and so one figure. Optical flow and sharpness have two (`Basis`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 

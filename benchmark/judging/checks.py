@@ -4,8 +4,6 @@ All three kinds of comparison derive from `CheckedResult`: prompt by prompt, of 
 same seed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 

@@ -4,8 +4,6 @@ It has the `checks` that decide the verdict, and a `Change` for each metric, wit
 the JSON. Where a field has another key there, such as `old` for `base`, a property with that key serves users' scripts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from functools import cached_property

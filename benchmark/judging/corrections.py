@@ -4,8 +4,6 @@ A rule that has touched any prompt leaves a `Correction` in the metric's `Paired
 the rules have moved a figure (align/corrected_values.py), and reports/real counts what each rule does to real models.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import Enum

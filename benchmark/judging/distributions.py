@@ -6,8 +6,6 @@
 Both are only reported. They do not affect the verdict, because a good student may have a style of its own.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import numpy as np

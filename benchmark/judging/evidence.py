@@ -7,8 +7,6 @@ The check for flicker has a `Count` instead, such as 5 of 20 clips. `Evidence` a
 a property with that key serves users' scripts.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from enum import StrEnum
 from operator import attrgetter

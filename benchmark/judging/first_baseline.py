@@ -5,8 +5,6 @@ are gone. So judge.py applies the rules twice, the second time with `gates_for_f
 `with_checks_against_first` then merges the two comparisons.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from ..metrics.table import title

@@ -17,8 +17,6 @@ optical_flow and optical_flow_dis. `for_each_estimator` gives both. A table for 
 its own. Even then, a narrower margin replaces a default one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field, replace
 from importlib.resources import files

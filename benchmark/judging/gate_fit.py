@@ -8,8 +8,6 @@ Usually both results have a gate's metric, and the gate is judged. Otherwise one
   The gate is skipped.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from pdmd.errors import UserError, suggest

@@ -3,8 +3,6 @@
 Everything here is checked before any sample is measured, so it cannot depend on the results.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field, fields
 from typing import Annotated, Any, Literal

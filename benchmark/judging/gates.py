@@ -12,8 +12,6 @@ A pass or a failure in any round ends the benchmark. So all rounds but the last 
 caution, and leave more gates undecided.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 

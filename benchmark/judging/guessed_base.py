@@ -4,8 +4,6 @@ Most models tell their NFE or their steps once they are loaded, so a benchmark c
 sample. A user's function shows its speed only while it samples, so the results are checked too.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

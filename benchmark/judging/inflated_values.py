@@ -5,8 +5,6 @@ multiplies the optical flow. So such a metric states the largest rise that good 
 rise beyond that is "inflated", and is reported as undecided and not as an improvement.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

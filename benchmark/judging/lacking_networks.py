@@ -4,8 +4,6 @@ A network is waived by --without, or RAFT by a --flow that chooses DIS. The opti
 or in the comparison. Whatever else the base lacks is waived too, since nobody has asked for it.
 """
 
-from __future__ import annotations
-
 from ..features.weights import option_without
 from ..features.weights_sources import SOURCES
 from ..metrics.table import spec

@@ -5,8 +5,6 @@ Each rule yields an undecided check, whose evidence says what to do. The samples
 (counts/missing_samples.py), and a gate that the user has named is required (gate_fit.py).
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Iterator, Sequence
 

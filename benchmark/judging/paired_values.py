@@ -10,8 +10,6 @@ A large suite with several seeds is judged "over seeds" (scales.py), which needs
 values are a second `PairedValues`, in the field `clips`, in which each pair of clips takes the place of a prompt.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection
 from dataclasses import dataclass, replace
 from functools import cached_property

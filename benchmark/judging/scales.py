@@ -15,8 +15,6 @@ the question is the loss on these very prompts, and only the seeds are left to c
 prompt's seeds in two. The halves are two independent runs of the prompt, so their difference shows that chance.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass, replace
 from functools import cached_property

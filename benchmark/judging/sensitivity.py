@@ -5,8 +5,6 @@ if the interval's lower end is above the margin, and passes if its upper end is 
 standard error behind one of these ends, and applies the textbook formula for a one-sided z-test.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass
 

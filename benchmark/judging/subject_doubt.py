@@ -8,8 +8,6 @@ if two other things stay the same:
 - The subjects' size. A dog that covers half the area has half the value at the same speed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 import numpy as np

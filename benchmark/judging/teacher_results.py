@@ -5,8 +5,6 @@ and its network calls for a sample (NFE). A result that matches this record is t
 undistilled teacher says `untrained`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any

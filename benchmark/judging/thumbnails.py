@@ -8,8 +8,6 @@ undecided check NEEDS_NETWORK.
 The exception is a student whose samples nearly equal their partners, since it is as diverse as its base.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import numpy as np

@@ -3,8 +3,6 @@
 Good students change the tone too, so it has no gate, and is only reported.
 """
 
-from __future__ import annotations
-
 import numpy as np
 
 from .align.aligned_results import AlignedResults

@@ -13,8 +13,6 @@ A Python script can also add a metric to pdmd's table of metrics. Such a metric 
 `is_custom` is true of both kinds. Everywhere, `judged` names the metrics whose gates were applied.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 
 from ..metrics.table import SHARPNESS, UNKNOWN_METRIC, spec, title

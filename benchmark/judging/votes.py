@@ -9,8 +9,6 @@
 Votes are only reported, and do not affect the verdict.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path

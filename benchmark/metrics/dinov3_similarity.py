@@ -4,8 +4,6 @@ A prompt is sampled with several seeds, and DINOv3 (features/dino.py) embeds eac
 cosine over all pairs of those embeddings. Lower is more diverse.
 """
 
-from __future__ import annotations
-
 from .common.arithmetic import pair_mean
 from .common.inputs import SeedsView
 from .common.similarity import cosines

@@ -11,8 +11,6 @@ counts that motion, as VBench does, but `DynamicDegree` also notes what the verd
 leaves further values in the clip's `facts`, which `details` sums up for the result.
 """
 
-from __future__ import annotations
-
 import itertools
 from collections.abc import Sequence
 from dataclasses import dataclass

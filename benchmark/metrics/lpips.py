@@ -4,8 +4,6 @@ A prompt is sampled with several seeds. Its value is the mean LPIPS distance (fe
 images, at their own size. Higher is more diverse.
 """
 
-from __future__ import annotations
-
 import math
 
 from .common.arithmetic import pair_mean

@@ -9,8 +9,6 @@ also notes what the value would be without it.
 The benchmark makes an `OpticalFlow` for each clip, calls `add` with the flow of each pair of frames, and then `value`.
 """
 
-from __future__ import annotations
-
 import math
 import statistics
 from collections.abc import Sequence

@@ -7,8 +7,6 @@ apart.
 The constants below the table group the metrics for reports.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from functools import cache
 

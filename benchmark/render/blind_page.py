@@ -5,8 +5,6 @@ which model made which, so the page shows anonymous copies, which are named afte
 page's script (templates/blind.js.j2) shuffles the pairs and saves the votes, which judging/votes.py counts later.
 """
 
-from __future__ import annotations
-
 import hashlib
 import os
 import re

@@ -1,7 +1,5 @@
 """Writes the comparison of a student with its base. People read its `Report`, and programs read JUnit XML and JSON."""
 
-from __future__ import annotations
-
 from dataclasses import fields, is_dataclass
 from functools import cached_property
 from pathlib import Path

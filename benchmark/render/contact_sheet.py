@@ -7,8 +7,6 @@ The rows are spread evenly from one end of a metric to the other, and a numbered
 row shows. An `item` is a sample's line in items.csv, whose values are strings.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 

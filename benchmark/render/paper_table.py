@@ -7,8 +7,6 @@ The CSV file has unrounded numbers. The LaTeX table follows the tables of the Ph
 direction, and the best student is bold, unless it has failed or is undecided.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import chain

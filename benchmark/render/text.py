@@ -3,8 +3,6 @@
 Both go through `Findings`, the plain sentences and table that formats/findings.py knows how to print.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 

@@ -5,8 +5,6 @@ stores the causes as data in its provenance, which is its record of how it was m
 cannot pass if `causes_of(result).unavailable` names a network that nobody has waived.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass
 from typing import Any

@@ -4,8 +4,6 @@ With these files, another model's samples can be compared with the result's samp
 with a row for each sample: `id` (n,) of the prompt, `seed` (n,) and `embedding` (n, d).
 """
 
-from __future__ import annotations
-
 import zipfile
 from pathlib import Path
 

@@ -8,8 +8,6 @@ or the file that had the gates. So a result's provenance, which is its record of
     "gates":   {"file": "gates.toml", "content": {...}}
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping
 from dataclasses import asdict, dataclass, replace
 from typing import Any, Literal

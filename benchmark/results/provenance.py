@@ -6,8 +6,6 @@
 People commit their results and share them, so the paths of this machine and any credentials are removed.
 """
 
-from __future__ import annotations
-
 import os
 import platform
 import re

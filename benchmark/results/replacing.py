@@ -8,8 +8,6 @@ The new files are first written into the hidden folder DRAFT. Renaming it to PEN
 then moved to their places. If that is interrupted, `finish_replacing` moves the rest before the baseline is next read.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 from collections.abc import Iterator

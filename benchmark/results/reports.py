@@ -7,8 +7,6 @@ pdmd only deletes files with its marker (pdmd/io/markers.py). Any other file of 
 the new report is written.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

@@ -9,8 +9,6 @@ A benchmark of unconditional models also writes a sets.json, which lists the fol
 sets.json that lists no folders holds the results itself.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence

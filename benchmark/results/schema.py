@@ -11,8 +11,6 @@ a folder of another tool's files, whose "model" has the kind "media".
 A few fields concern --until-decided. That option samples the prompts in rounds, and stops once a model has failed.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Iterable, Mapping
 from dataclasses import asdict, dataclass, field, replace

@@ -4,8 +4,6 @@ With a signature (artefacts/signature.py), a comparison can check a sample even 
 a signature as plain bytes, and stores it under the sha256 of the sample's file.
 """
 
-from __future__ import annotations
-
 import base64
 import zipfile
 from collections.abc import Callable, Iterator, Mapping

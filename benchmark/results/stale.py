@@ -5,8 +5,6 @@ it. So the mark stays whatever ends the benchmark, even a kill. The old result i
 The file is empty, unless the benchmark could still write its error into it.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from pdmd.errors import UserError

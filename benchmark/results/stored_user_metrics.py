@@ -9,8 +9,6 @@ MetricSpec. When `pdmd compare` later judges a student's result against a base's
 3. Did the metric get the prompts that it needs? Another tool's files may come without any. See `lacked_prompts`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace
 from pathlib import PurePath

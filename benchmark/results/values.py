@@ -12,8 +12,6 @@ also stores each clip's values with blank frames counted as still, and `without_
 `sample_frame` gives all columns at once, as the data frame that `pdmd.results` returns.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """Chooses how many samples `pdmd bench` generates at once, if the user gives no --batch-size."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any

@@ -15,8 +15,6 @@ A `Generation` is the plan of what one model samples: its suite, prompts and see
 it takes an input image. If its `frames` is 1 too, it makes single images, and so is an editing model.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 from collections.abc import Sequence

@@ -5,8 +5,6 @@ commands/benching/ignored.py. An option has no case if it always takes effect or
 in Python, such as `batch_size`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 

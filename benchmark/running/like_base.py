@@ -14,8 +14,6 @@ The entry points do not depend on each other. All run before the first sample:
     check_without         refuses a --without that leaves out the metric of a required gate
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path

@@ -11,8 +11,6 @@ spec.version  is a short checksum of the source. It replaces any version that th
               `code.stated_version`
 """
 
-from __future__ import annotations
-
 import inspect
 import math
 import sys

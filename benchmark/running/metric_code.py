@@ -18,8 +18,6 @@ reached   covers only the code that the metric reaches. It also leaves out the u
           and statements such as `judge = load_model()` if the metric never uses `judge`
 """
 
-from __future__ import annotations
-
 import ast
 import copy
 import dis

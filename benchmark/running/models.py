@@ -7,8 +7,6 @@ by the end. In place of a Round, None means all samples at once.
 In a distributed run, every process ("rank") makes the same calls, and generates its share of the samples.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path

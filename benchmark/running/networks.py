@@ -12,8 +12,6 @@ result records that, and cannot pass until the user waives the network (judging/
 for real models, or a test world, which is a built-in toy such as `sprites`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence, Set
 from dataclasses import replace
 from pathlib import Path

@@ -9,8 +9,6 @@ could not be judged. Finally it works out each model's Generation: its prompts, 
 network, or to a NetworkError if it cannot be had or has failed.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence
 from dataclasses import replace

@@ -6,8 +6,6 @@ files, the weights and the versions, so the result is the same as that of a sing
 read a sample, or had too little memory for it, rank 0 measures that sample itself.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from dataclasses import replace
 

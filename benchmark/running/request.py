@@ -8,7 +8,7 @@ other tools have made. Each gets a subfolder of `out` with its result.json. The 
 judged against, and a gate says how much of a metric they may lose.
 """
 
-from __future__ import annotations
+from __future__ import annotations  # or inspect.signature would fail on the types that are imported late
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field

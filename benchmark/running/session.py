@@ -17,8 +17,6 @@ The processes: under torchrun, every process ("rank") makes the same calls. The 
 scoring, and only rank 0 writes results. Without torchrun there is only rank 0.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, nullcontext
 from dataclasses import dataclass, field

@@ -7,8 +7,6 @@ Each setting has a converter in the table at the end. A converter takes the sett
 UserError for a value of the wrong type.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import is_dataclass

@@ -7,8 +7,6 @@ Only the batches that are really generated are timed, and never the samples that
 --until-decided, prompts are added in rounds, and the speed covers all rounds.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace

@@ -7,8 +7,6 @@ For example, a teacher and its student are two Groups that share one Memory. `Me
 and returns its LazyModel. When the student's `load` is called later, the Memory first frees the teacher.
 """
 
-from __future__ import annotations
-
 import gc
 import io
 from collections.abc import Callable, Sequence

@@ -11,8 +11,6 @@ the base, against which all are judged.
 run.py loops over `rounds_until_decided`, and does the sampling and scoring that each round asks for.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 

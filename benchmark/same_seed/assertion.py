@@ -9,8 +9,6 @@ A `Golden` is one stored reference: its `files`, the `new` sample, and the `pair
 each sample, unless all its references are in one .npy. A checked pair has failed if it has any `damage`.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import tempfile

@@ -16,8 +16,6 @@ The user can settle the question with batch=True or batch=False. Otherwise `_is_
 `goldens_of` is the entry point. It compares no pixels, but returns the pairs that assertion.py then checks.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Sequence

@@ -12,8 +12,6 @@ for example, "damaged: blurred in frames 12 to 40".
 The user may also set limits ("gates") on PSNR, SSIM and LPIPS. A missed limit becomes a Damage too.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace

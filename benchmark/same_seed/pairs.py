@@ -7,8 +7,6 @@ the base are the references. Each is paired with the "new" sample of the student
 files have been matched. `check_all` then gives each pair its verdict, by a `Rule`, which has the user's tolerance.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path

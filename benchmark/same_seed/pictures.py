@@ -4,8 +4,6 @@ There are three pictures of the pair's worst frame: the reference, the new sampl
 square marks the worst region in all three.
 """
 
-from __future__ import annotations
-
 import math
 from itertools import islice
 

@@ -7,8 +7,6 @@ since a lossy format might damage the sample. Only then does the draft replace t
 A sample is a path or an array. `measure_clip(sample, function)` opens either, and calls `function(frames, fps)`.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import tempfile

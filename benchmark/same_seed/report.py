@@ -6,8 +6,6 @@ that fails it, the `distances` of its frames in grey levels, and its `excess`, w
 multiple of the limit.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, replace
 from typing import Any

@@ -7,8 +7,6 @@ main `fault` decides the advice.
 The base class has a `PairCheck` for each pair, and derives `verdict` and `passed` from them.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from dataclasses import dataclass
 from functools import cached_property

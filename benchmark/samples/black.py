@@ -9,8 +9,6 @@ No pixels are read here. Scoring stores statistics of each sample in items.csv, 
     light  the grey level, from 0 to 255, that only the lightest hundredth of the pixels exceed
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

@@ -20,8 +20,6 @@ Some files can be read in two ways, such as numbered WebP files, which may be fr
 the student's folder is then read like the base model's. `base_files` are the names of that model's samples.
 """
 
-from __future__ import annotations
-
 import filecmp
 import re
 from collections.abc import Collection, Iterable, Sequence

@@ -12,8 +12,6 @@ folder's samples. A "preview" is an image with the name of a video, such as cat.
 model that a student is compared with, given as a folder or as the stored result of an earlier measurement.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property

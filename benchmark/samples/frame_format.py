@@ -6,8 +6,6 @@ that 7 fps become 7.14. If the samples of a base model and its student do not fi
 the error, with ffmpeg commands that convert them.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 from collections import Counter

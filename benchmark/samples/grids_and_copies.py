@@ -12,8 +12,6 @@ To compare pixels, the suspect and a sample are shrunk and blurred, and the samp
 shrunk sample is called a tile.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from bisect import bisect

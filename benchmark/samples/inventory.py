@@ -6,8 +6,6 @@ measures anything, and tells the user the outcome: "24 clips; left out 24 previe
 The constants below are all the Reasons for which a file is left out, and each says how the user learns of it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Literal

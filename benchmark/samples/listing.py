@@ -4,8 +4,6 @@ Links are followed. Hidden files, and files that pdmd has moved aside, are skipp
 file is a sample is a question for clips_and_images.py and recorded.py.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Collection
 from dataclasses import dataclass, field

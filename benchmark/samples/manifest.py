@@ -8,8 +8,6 @@ damage. Users may also write a manifest for the samples of another tool, with li
 These lines have no checksum, and are read more leniently.
 """
 
-from __future__ import annotations
-
 import io
 import json
 import os

@@ -4,8 +4,6 @@ Scoring decodes each clip anyway, so it collects these frames in PreviewFrames, 
 temporary store on disk. A report calls `preview_of`, which only decodes a clip if the spool does not have it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path

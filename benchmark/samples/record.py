@@ -11,8 +11,6 @@ These classes only read. What is saved is always the mapping itself, so keys tha
 field has the name of its key, and its default applies if the key is absent.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Self

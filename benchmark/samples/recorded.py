@@ -16,8 +16,6 @@ A user who names that whole folder gets the samples of the last command. A user 
 it, with the prompt and the seed that the manifests one folder up give it.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Collection, Mapping, Sequence

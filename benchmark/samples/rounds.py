@@ -8,8 +8,6 @@ to pass a bad one, so they split the error rates that a single verdict would hav
 a model. It leaves the later rounds as they are, so whatever passes with the option also passes without it.
 """
 
-from __future__ import annotations
-
 import math
 import random
 from collections.abc import Sequence

@@ -3,8 +3,6 @@
 `read_media` opens a folder that pdmd has just generated. A folder that the user names goes through matching/prompts.py.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace

@@ -1,7 +1,5 @@
 """How fast a model samples (Speed), and how much faster a student is than the base it is compared with (Speedup)."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, fields, replace
 from typing import Annotated

@@ -5,8 +5,6 @@ again. The spool is a file without a name in pdmd's cache folder, so even a kill
 spool may lose any entry, and whoever asks for that entry then decodes the clip.
 """
 
-from __future__ import annotations
-
 import atexit
 import os
 import shutil

@@ -9,8 +9,6 @@ package vbench2_beta_long writes these files:
     temporal_filtered_cilps/filtered_videos/fox-0.mp4       on request, copies of what stands still
 """
 
-from __future__ import annotations
-
 import re
 
 from .inventory import PIECE, LeftOut

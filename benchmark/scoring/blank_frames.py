@@ -10,8 +10,6 @@ decide that, each frame is reduced to its `Structure`: a small blurred picture. 
 `nothing_to_follow`, or if its flow `is_guess`: the flow is large, but undoing it does not make the frames agree.
 """
 
-from __future__ import annotations
-
 from collections import deque
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, replace

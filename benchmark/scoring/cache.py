@@ -12,8 +12,6 @@ the samples' bytes and prompt, the estimators, each metric's `version` and STATI
 by hand, so a new release of pdmd keeps the cache unless it changes a number.
 """
 
-from __future__ import annotations
-
 import contextlib
 import json
 from collections.abc import Mapping, Sequence

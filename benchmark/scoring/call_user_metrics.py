@@ -16,8 +16,6 @@ The entry point is `UserMetric.guarded_spec`. A call of the formula that it retu
 A sample's "facts" are notes that a formula may leave beside its value, and that become columns of items.csv.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import os

@@ -3,8 +3,6 @@
 A folder in which nothing could be measured is an error. An optional network that has failed gets only a note.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

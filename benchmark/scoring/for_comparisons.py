@@ -7,8 +7,6 @@ input signatures  for image-to-video clips, a signature of each image that a cli
                   starts from its image. Without an input image, a clip's first frame is compared with the base's
 """
 
-from __future__ import annotations
-
 import base64
 from collections.abc import Mapping, Sequence
 from dataclasses import replace

@@ -13,8 +13,6 @@ A clip in such a suite is represented by its middle frame. The exception is a te
 such as `sprites`. Its `folder.reader` looks at the whole clip, and recognises factors such as an object's colour.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial

@@ -5,8 +5,6 @@ PromptScore gets either a value or a "problem", which is a sentence that says wh
 or the other.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import chain

@@ -4,8 +4,6 @@ DINOv2 needs the middle frame, and the reports need a preview of several small f
 which is a temporary store of arrays that lasts as long as this process.
 """
 
-from __future__ import annotations
-
 from collections.abc import Hashable, Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path

@@ -12,8 +12,6 @@ after `averaged_prompts` always a whole prompt. Both have `values` by metric, an
 lacking. A test world is a built-in toy domain, such as `sprites`, whose reader recognises what a sample shows.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 from typing import Any

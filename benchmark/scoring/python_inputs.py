@@ -3,8 +3,6 @@
 A sample may be a file, which is read as in a benchmark, or an array, a tensor or a list of frames in memory.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Iterator
 from fractions import Fraction
 from os import PathLike

@@ -4,8 +4,6 @@ On a CPU, a suite of real clips takes days. The estimate scales one measurement,
 describes, by the number of pixels.
 """
 
-from __future__ import annotations
-
 from contextlib import suppress
 from fractions import Fraction
 

@@ -18,8 +18,6 @@ A metric's MetricSpec has one formula, named after its input: `of_flow` (a clip'
 frames), `of_reading` (what the reader sees), `of_seeds` (all images of a prompt) or `of_folder` (all images).
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property

@@ -4,8 +4,6 @@ Python functions such as `pdmd.optical_flow(clip)` call this, and so does a comp
 added noise.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterable
 from fractions import Fraction

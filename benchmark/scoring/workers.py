@@ -4,8 +4,6 @@
 through a `TaskProgress`. That report is also where a running task is stopped after an error or Ctrl-C.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Callable, Iterator, Mapping, Sequence

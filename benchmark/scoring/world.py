@@ -6,8 +6,6 @@ The world's reader recognises a sample's factors, such as the colour and the sha
 sample, for the Fréchet distance to the base.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 from pathlib import Path

@@ -5,8 +5,6 @@ generated images are cached, and pdmd ships the sets of one published teacher. B
 `identity`, a dict with the checksum of its weights and its settings for sampling.
 """
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 import io

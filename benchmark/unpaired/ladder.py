@@ -8,8 +8,6 @@ distance places it between two rungs.
 Once their images are scored, `Ladder.standing` places a model, and `Ladder.in_words` writes the sentence.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass
 from itertools import pairwise

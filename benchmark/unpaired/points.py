@@ -5,8 +5,6 @@ the modes and the modes' true weights. `mode_spread` says how far the standard d
 true one, as a fraction of it.
 """
 
-from __future__ import annotations
-
 from dataclasses import asdict
 
 import numpy as np

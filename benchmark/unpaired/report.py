@@ -8,8 +8,6 @@ images.
 HTML page. `write` saves the reports of a benchmark.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import nullcontext
 from dataclasses import asdict, replace

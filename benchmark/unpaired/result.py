@@ -7,8 +7,6 @@ The kernel distance (as in KID) has two estimates. The paired estimate is more p
 images from the same noise as the set.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -9,8 +9,6 @@ group. The mean of the pseudo-values is the metric's value.
 items.csv has a row for each sample, and prompts.csv has a row for each group.
 """
 
-from __future__ import annotations
-
 import re
 import shutil
 from collections.abc import Mapping, Sequence

@@ -17,8 +17,6 @@ If the user names a number of steps, the reference takes that many Euler steps i
 distance too, and there is only Euler's ladder.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Brings a gates file into today's form."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

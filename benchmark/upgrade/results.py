@@ -4,8 +4,6 @@ A step in STEPS gets the content of a result.json that fits the schema, and retu
 The versions of its measurements need its rows too, and are in versions.py.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections import Counter

@@ -1,7 +1,5 @@
 """Recognises the samples that earlier releases made, and the scores that they cached."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path

@@ -4,8 +4,6 @@ A comparison then only has to compare versions (judging/align/versions.py). The 
 were stored, so they stay as they are when today's change.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any

@@ -6,8 +6,6 @@ RUNS holds a run per method, of `sprites` (dmd, sgts, phased) and of `mixture` (
 checkpoint for each picture. npm fetches onnxruntime-web.
 """
 
-from __future__ import annotations
-
 import json
 import shutil
 import subprocess

@@ -4,8 +4,6 @@ README.md is the first page, commands.md has the commands' help, and api.md gets
 what the pages link to outside docs/, pictures are copied, and links to other files lead to the repository.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from pathlib import Path

@@ -3,7 +3,7 @@
 The heavy modules are imported inside the functions, so that `import pdmd` does not load torch.
 """
 
-from __future__ import annotations
+from __future__ import annotations  # or inspect.signature would fail on the types that are imported late
 
 import gc
 import os

@@ -3,8 +3,6 @@
 Each check is a function that returns the text of its "ok" line, or raises an error for a "FAIL" line.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

@@ -1,8 +1,6 @@
 """The command `pdmd export`. It finds the student, and turns the results of --result into tables for the model card.
 pdmd/export/ writes the files."""
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Annotated
 

@@ -4,8 +4,6 @@ LAYOUTS has each command's examples and groups, and cli.py gives typer the two c
 answer an unknown command or option with a "pointer", a one-line hint at what to type instead.
 """
 
-from __future__ import annotations
-
 import textwrap
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field

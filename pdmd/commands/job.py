@@ -12,8 +12,6 @@ A teacher is usually a diffusers pipeline. A "module" is a teacher that is the u
 Most imports are inside the functions, so that most bad input is refused before torch is loaded.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Mapping
 from contextlib import closing

@@ -9,8 +9,6 @@ prompt. Its `domain` says what its prompts are about: any text (OPEN), one of pd
 (UNCONDITIONAL). "Triggers" are the words that a LoRA in the teacher needs in its prompts.
 """
 
-from __future__ import annotations
-
 import json
 import shlex
 from collections.abc import Sequence

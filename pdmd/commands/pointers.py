@@ -1,8 +1,6 @@
 """Says what to type in place of an unknown command or option, such as `pdmd eval` or `pdmd train --output_dir`. Such a
 one-line hint is a "pointer". The tables of other tools' commands and options are in pdmd/config/habits.py."""
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any

@@ -6,8 +6,6 @@ such as --lora, uses all of its values. But if those have the form NAME=VALUE, o
 Two files of gates or of prompts are refused instead, because the user may expect both to be judged.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass

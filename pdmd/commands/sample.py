@@ -8,8 +8,6 @@ and how to sample it, without holding any weights, and `loaded` is the loaded mo
 user's own torch network. A model has `first_frames` if it takes an image with its prompt.
 """
 
-from __future__ import annotations
-
 import sys
 from io import BytesIO
 from pathlib import Path

@@ -6,8 +6,6 @@ estimates the run's memory, time and cost instead.
 Most imports are inside the functions, so that the help and most errors appear before torch is loaded.
 """
 
-from __future__ import annotations
-
 import contextlib
 import os
 import sys

@@ -19,8 +19,6 @@ A recipe is a TOML file of settings. In their names, `fake` is the critic, `fits
 is the number of the student's updates. The "warm start" is an optional first part of training without a critic.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress

@@ -3,8 +3,6 @@
 In the names of settings, `fake` is the critic, `fits` are its updates, and `generator` is the student.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from functools import cache

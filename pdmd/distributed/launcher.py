@@ -4,8 +4,6 @@ torchrun does the same, but it answers Ctrl-C with a traceback and exit code 1, 
 30 seconds to save. This launcher waits for them and ends with their exit code.
 """
 
-from __future__ import annotations
-
 import os
 import signal
 import socket

@@ -7,8 +7,6 @@ A command trains inside `joined`. The small collectives, such as `broadcast` and
 `RowSplit` gives each rank its rows of a batch.
 """
 
-from __future__ import annotations
-
 import contextlib
 import io
 import math

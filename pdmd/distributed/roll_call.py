@@ -5,8 +5,6 @@ ranks, which would then wait in vain for the others. So each rank writes its nam
 waits a short time for the rest.
 """
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Iterator

@@ -5,8 +5,6 @@ ranks. With the setting `context` above 1, diffusers' context parallelism also s
 of `context` neighbouring ranks. In a single process nothing is sharded.
 """
 
-from __future__ import annotations
-
 import logging
 import math
 import warnings

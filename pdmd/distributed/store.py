@@ -4,8 +4,6 @@ Neither the store nor gloo and NCCL ask for a password. By default torch's store
 backends listen on the machine's network address. So if all ranks run on one machine, all three use loopback instead.
 """
 
-from __future__ import annotations
-
 import errno
 import os
 import socket

@@ -16,8 +16,6 @@ A caption is one action with a random selection of the scene's other sentences. 
 text encoder would cut it off.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterable, Sequence
 from functools import cache

@@ -6,8 +6,6 @@ circle" of the world `sprites` states a colour and a shape. A world's `Reader` r
 so prompt accuracy can be measured exactly, and its `Renderer` draws true samples.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Protocol
 

@@ -1,7 +1,5 @@
 """Connects the test world in pans_world/, a camera that pans over a landscape, to the trainer and the benchmark."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Connects the test world in pdmd/sprites/, coloured shapes that move, to the trainer and the benchmark."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 import numpy as np

@@ -6,8 +6,6 @@ spelling.py  chooses the known name to suggest for an unknown one
 wrapping.py  wraps a message without breaking the commands in it
 """
 
-from __future__ import annotations
-
 import errno
 import logging
 import math

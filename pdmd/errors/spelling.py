@@ -4,8 +4,6 @@ People follow a suggestion without looking it up, so it must mean what they mean
 as `negative_prompt` does for `validation_prompt`, is never offered.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 

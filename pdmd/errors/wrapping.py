@@ -1,7 +1,5 @@
 """Wraps a message between its words, but never within a command, which people have to copy."""
 
-from __future__ import annotations
-
 import re
 import unicodedata
 

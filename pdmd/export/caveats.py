@@ -4,8 +4,6 @@ For example, a student may have several experts, and most of diffusers' pipeline
 refused unless the user has stated its format. There is one function for each form of export.
 """
 
-from __future__ import annotations
-
 from pdmd.errors import UserError, note
 from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.sources.model_files import StudentFile

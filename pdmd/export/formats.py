@@ -8,8 +8,6 @@ onnx       graphs for browsers and other runtimes
 docs/export.md describes the formats.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Mapping, Sequence
 from contextlib import suppress

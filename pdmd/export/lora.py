@@ -3,8 +3,6 @@
 Besides low-rank factors, a file may hold dense differences of other parameters, and changes to a text encoder.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from pdmd.export.caveats import announce_lora

@@ -5,8 +5,6 @@ the decoder (pixels.onnx). The sampling loop is left to the user's program, and 
 at which noise level.
 """
 
-from __future__ import annotations
-
 import json
 import logging
 import warnings

@@ -7,8 +7,6 @@ A student's "experts" are its transformers, which each take some of its steps. `
 returns an `Export` with the memory and disk space that are needed, so that the caller can check them before `write`.
 """
 
-from __future__ import annotations
-
 import json
 import shutil
 from collections.abc import Callable, Sequence

@@ -8,8 +8,6 @@ networks, which each take some of its steps.
 The LoRA files themselves are small. `read_change` reads one as a `FineTune`: low-rank factors and dense differences.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path

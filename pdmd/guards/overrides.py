@@ -13,8 +13,6 @@ student's sample, the tensor through which a loss reaches the student's weights.
 attribute `_pdmd_overrides`, in which the checks keep their notes.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager

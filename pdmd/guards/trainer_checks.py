@@ -7,8 +7,6 @@ A "plan" describes the distillation method. It splits the student's sampling ste
 network, an "expert". Its `grid` has the noise levels of the steps, and `has_fake` says if the method has a critic.
 """
 
-from __future__ import annotations
-
 import inspect
 import math
 from annotationlib import Format

@@ -7,8 +7,6 @@ value, or raises UserError with one line that names the argument.
 Nothing here imports torch, numpy or pandas. If a value has one of their types, the caller has imported them already.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Callable, Iterable, Mapping, Sequence

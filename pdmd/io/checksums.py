@@ -7,8 +7,6 @@ Three functions return the same checksum of a file, and differ in how they avoid
     cached_sha256  caches the checksum on disk; for large files, since a model can have 126 GB of weights
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import os

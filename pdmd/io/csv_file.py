@@ -4,8 +4,6 @@ A spreadsheet runs a cell that begins with =, +, - or @ as a formula, and a prom
 therefore written with an apostrophe before it, so `=1+1` becomes `'=1+1`. Reading removes the apostrophe again.
 """
 
-from __future__ import annotations
-
 import csv
 import io
 import math

@@ -7,8 +7,6 @@ The functions come in five groups: locks on folders, pdmd's cache and the paths 
 folder, atomic writes, and reading of text, JSON and TOML.
 """
 
-from __future__ import annotations
-
 import atexit
 import contextlib
 import errno

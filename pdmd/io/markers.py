@@ -9,8 +9,6 @@
 - JSON and other CSV files have no marker. They are recognised by their keys, which no release may change.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import zlib

@@ -1,7 +1,5 @@
 """Keeps the user's Hugging Face token from a mirror, to which huggingface_hub would send it with every request."""
 
-from __future__ import annotations
-
 import os
 from urllib.parse import urlsplit
 

@@ -9,8 +9,6 @@ progress bars of Hugging Face are protected in the same way.
 Nothing here imports torch or numpy. If nobody has imported them, they are left alone.
 """
 
-from __future__ import annotations
-
 import random
 import sys
 from collections.abc import Callable, Iterator, Mapping, Set

@@ -10,8 +10,6 @@ existing file is pdmd's, which `kind` of file it is, and whether somebody has ed
 `keeping_earlier` applies these rules, and the functions that write go through it.
 """
 
-from __future__ import annotations
-
 import contextlib
 import filecmp
 import os

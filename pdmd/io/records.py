@@ -1,7 +1,5 @@
 """Compares two records, such as the settings of two runs, and names what differs with both values."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass

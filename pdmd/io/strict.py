@@ -8,8 +8,6 @@ are checked too.
 `where` is the start of an error message, such as the file's name or "--set".
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import MISSING, dataclass, fields, is_dataclass
 from functools import cache

@@ -1,7 +1,5 @@
 """Reads and writes an image or a clip in numpy's .npy format."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import numpy as np

@@ -6,8 +6,6 @@ seed. So the new frames are compressed in the same way before the two are compar
 Each function named `_through_...` saves frames in some way and reads them back, as uint8 (F, H, W, 3).
 """
 
-from __future__ import annotations
-
 import re
 import tempfile
 from collections.abc import Callable

@@ -4,8 +4,6 @@ Animated GIF, PNG, WebP and AVIF files are read as clips. A file is read in two 
 when its frames appear, and `image_frames` then yields their pixels.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import threading

@@ -5,8 +5,6 @@ it can, and otherwise by its content. A folder of numbered images counts as one 
 `path_inside` refuse what is unsafe to open, such as a pipe, or a name that leads out of its folder.
 """
 
-from __future__ import annotations
-
 import codecs
 import os
 import re

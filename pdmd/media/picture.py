@@ -6,8 +6,6 @@ the curve between pixel values and light, and `primaries` names the gamut.
 The readers of samples call `check_picture` for the size, `in_srgb` for an image, and `on_screen` for a video's frame.
 """
 
-from __future__ import annotations
-
 from functools import lru_cache, reduce
 from io import BytesIO
 from pathlib import Path

@@ -4,8 +4,6 @@ The messages of its errors are clauses such as "its pixels are int64", to which 
 the sample. This module does not import torch.
 """
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 from typing import Any

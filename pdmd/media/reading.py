@@ -6,8 +6,6 @@ There are two entry points. `read_video` decodes a whole file into a `Video`, wh
 a function a `Clip`, which decodes its frames one at a time, so that a long video need not fit into memory.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 from fractions import Fraction

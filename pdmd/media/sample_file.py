@@ -3,8 +3,6 @@
 Clips are stored in RGB. Chromium plays such a .webm, but shows an .mp4 in wrong colours; VLC and mpv play all formats.
 """
 
-from __future__ import annotations
-
 from fractions import Fraction
 from itertools import pairwise
 from pathlib import Path

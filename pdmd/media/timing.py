@@ -6,8 +6,6 @@ A "gap" is the time from one stored frame to the next, and the "step" is the dur
 Both are measured in the file's own unit of time.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from fractions import Fraction

@@ -7,8 +7,6 @@ can choose frames. `video_frames` then decodes them. If it meets other timestamp
 caller starts again with the slower `decoded_times`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager
 from fractions import Fraction

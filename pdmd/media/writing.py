@@ -3,8 +3,6 @@
 The codecs are set up so that the same frames give the same bytes. Every file is written whole or not at all.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass

@@ -3,8 +3,6 @@
 The modules that make the tables are imported late, so that `pdmd --help` stays quick.
 """
 
-from __future__ import annotations
-
 import sys
 import time
 from collections.abc import Sequence

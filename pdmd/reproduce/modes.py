@@ -10,8 +10,6 @@ which rows should beat which. NOTE opens the page, and explains the other labels
 `make` then trains each row with five seeds, tests the claims over these seeds, and writes the page.
 """
 
-from __future__ import annotations
-
 import dataclasses
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path

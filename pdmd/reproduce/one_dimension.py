@@ -13,8 +13,6 @@ Each network is sampled from the same noise down to t = s, and compared with the
 in closed form. The page calls that flow the "exact flow".
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 from itertools import pairwise
 from pathlib import Path

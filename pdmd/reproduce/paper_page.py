@@ -10,8 +10,6 @@ statistics. `publish` gets the page's sections, and shows each section's orderin
 LEGEND below explains the marks. A "part" is one comparison of an experiment, such as that of its images.
 """
 
-from __future__ import annotations
-
 import csv
 import io
 import math

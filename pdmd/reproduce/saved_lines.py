@@ -7,8 +7,6 @@ The repository has these files compressed, as STEM.jsonl.gz. A compressed file i
 STEM.jsonl. The first new result writes STEM.jsonl with all lines.
 """
 
-from __future__ import annotations
-
 import gzip
 import json
 import zlib

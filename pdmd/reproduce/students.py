@@ -8,8 +8,6 @@ learning rate and a seed. The teacher is a toy: `sprites`, whose clips show movi
 experiments it is in. A run locks its folder, so several processes can share the list.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import math
 import shutil

@@ -12,8 +12,6 @@ fake score network. A "recipe" is a file of training settings, and "fidelity" is
 `pdmd --help` reads the names of the tables here, so this module has no slow imports.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import product

@@ -13,8 +13,6 @@ Samples that miss their prompt can pass for diversity and motion. So diversity a
 of about equal fidelity. Their fidelity must also be near that of the base model, which is their teacher.
 """
 
-from __future__ import annotations
-
 from collections.abc import Container, Mapping, Sequence
 from dataclasses import dataclass, replace
 

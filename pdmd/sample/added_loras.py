@@ -16,8 +16,6 @@ source.teacher_of     set if the model is loaded as a student's teacher, to comp
                       same rules, but the messages that its student has printed are not repeated
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

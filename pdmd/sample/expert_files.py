@@ -9,8 +9,6 @@ LoRA files are merged into the base's weights, so two experts of one transformer
 turns instead, each gets its own copy of the transformer. If that is not possible, the files are refused.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any

@@ -1,7 +1,5 @@
 """Says what the benchmark needs from anything that makes samples, and has the checks that all such models share."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any, Protocol
 

@@ -5,8 +5,6 @@ metric is the total variation between the modes' shares of the samples and their
 the modes "groups", and prints the metric as the share of samples "in the wrong group".
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from shlex import quote

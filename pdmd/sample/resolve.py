@@ -32,8 +32,6 @@ Several settings determine the noise levels, so one can displace another:
 - The levels of a pdmd student's LoRA are also dropped if the user sets a shift or another scheduler.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any

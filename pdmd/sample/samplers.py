@@ -13,8 +13,6 @@ Each holds a `Teacher`, even the student, because that object has the text encod
 `identity` is a dict of checksums and settings. The benchmark reuses stored samples if their identity is the same.
 """
 
-from __future__ import annotations
-
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext

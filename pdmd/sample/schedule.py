@@ -5,8 +5,6 @@ to compare its timesteps with the stated settings. A flow's timestep is its nois
 above 1 moves evenly spaced levels towards high noise.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass
 from enum import StrEnum

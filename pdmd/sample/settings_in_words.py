@@ -7,8 +7,6 @@ what each origin has requested, as one `Layer` for each. A value is attributed t
 it, and a requested value that is not in effect counts as overridden.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any

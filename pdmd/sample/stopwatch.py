@@ -4,8 +4,6 @@ The benchmark gives a model a `Stopwatch`, and the model adds the time of each b
 reads the seconds per sample, and two measures of how far they can be trusted: `waiting_share` and `batch_spread`.
 """
 
-from __future__ import annotations
-
 import platform
 import re
 import statistics

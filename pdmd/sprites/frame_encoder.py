@@ -11,8 +11,6 @@ The network was trained so that one linear layer on the embedding, `heads`, pred
 So the embedding varies smoothly with all of these.
 """
 
-from __future__ import annotations
-
 from itertools import pairwise
 from pathlib import Path
 

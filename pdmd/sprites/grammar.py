@@ -9,8 +9,6 @@
 A factor that the prompt does not state is open: any value fits.
 """
 
-from __future__ import annotations
-
 import contextlib
 import zlib
 from collections.abc import Mapping, Sequence

@@ -10,8 +10,6 @@
 A factor that cannot be read is None, and counts as not shown.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Says when the chosen device would waste hours: a CPU beside an idle GPU, or bfloat16 on a GPU that emulates it."""
 
-from __future__ import annotations
-
 import sys
 
 from pdmd.io.console.once import log_once_per_command

@@ -1,7 +1,5 @@
 """Says when the frame rate of a pipeline's clips is only a guess. Metrics of motion depend on that rate."""
 
-from __future__ import annotations
-
 from pdmd.teachers.interface import PIPELINE
 from pdmd.teachers.sources.kinds import length_argument, pipeline_class
 from pdmd.teachers.sources.model_source import ModelSource

@@ -1,7 +1,5 @@
 """The images that come with prompts, such as a clip's first frame or the references of an edit."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 

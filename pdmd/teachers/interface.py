@@ -13,7 +13,7 @@ A model may have several "experts", which are networks for different ranges of n
 checksums and settings, which runs and results record to recognise the model later.
 """
 
-from __future__ import annotations
+from __future__ import annotations  # or inspect.signature would fail on the types that are imported late
 
 from abc import abstractmethod
 from collections.abc import Collection, Mapping, Sequence

@@ -4,8 +4,6 @@ pdmd gives a teacher a prompt, and at most one kind of image. A pipeline such as
 Its student is distilled without one, so nothing shows that it still follows a control.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

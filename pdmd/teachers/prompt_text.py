@@ -4,8 +4,6 @@ A text encoder cuts off a prompt that has too many tokens. It also reads the syn
 as "(cat:1.2)" or "<lora:name:1>", as plain text.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

@@ -1,7 +1,5 @@
 """The noise of a seed, and Euler's method for a teacher and for a student."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Iterator, Sequence
 from itertools import pairwise
 

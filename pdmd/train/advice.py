@@ -8,8 +8,6 @@ The training loop calls `after_nan` for a NaN, and runs inside `memory_advice`. 
 The "warm start" is an optional first stage of training without a critic, which has a learning rate of its own.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Iterator
 from contextlib import contextmanager

@@ -13,8 +13,6 @@ Ctrl-C, SIGTERM and a closed terminal do not stop a run at once. `Signals` only 
 at its next chance. A resumed run then reaches the same weights as one that was never stopped.
 """
 
-from __future__ import annotations
-
 import gc
 import math
 import shutil

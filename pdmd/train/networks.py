@@ -7,8 +7,6 @@ teacher's expert for that level. The plan, which describes the distillation meth
 The critic starts again from the teacher in each stage of training. In the settings, it is called `fake`.
 """
 
-from __future__ import annotations
-
 import math
 from contextlib import nullcontext
 

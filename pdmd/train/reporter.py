@@ -1,7 +1,5 @@
 """The callbacks through which a training run reports its progress."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from dataclasses import dataclass
 

@@ -6,8 +6,6 @@ The first run gets runs/TEACHER-METHOD, and later runs get a number, as in runs/
 `pdmd sample` imports this file before it loads torch, so the imports that need torch are lazy.
 """
 
-from __future__ import annotations
-
 import os
 import re
 import shlex

@@ -3,8 +3,6 @@
 The warm start comes first, and has the number WARM_START. The other stages count from 0. Messages call a stage a phase.
 """
 
-from __future__ import annotations
-
 from pdmd.config import Config
 from pdmd.plan import WARM_START, stage_at, training_schedule
 

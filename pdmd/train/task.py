@@ -4,8 +4,6 @@ preparation.py makes the Task, and loop.py trains on it. The student's networks 
 one for each phase of the sampling steps. The plan, `config.plan()`, has the noise levels of these steps (its `grid`).
 """
 
-from __future__ import annotations
-
 import json
 import tempfile
 from collections.abc import Iterator, Mapping, Sequence

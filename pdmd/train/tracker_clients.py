@@ -9,8 +9,6 @@ is empty for a new run, and `open` adds what the tracker needs to find that run 
 of the last job, "online" or "offline".
 """
 
-from __future__ import annotations
-
 import glob
 import mmap
 import os

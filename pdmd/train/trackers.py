@@ -8,8 +8,6 @@ A command calls `load_clients`, and trains inside `reporting`. A "client" speaks
 The run's folder keeps a "record" for each tracker, with the run's id there and the last step that was sent.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import json
 import threading

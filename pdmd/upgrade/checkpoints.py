@@ -4,8 +4,6 @@ Up to 0.2.0, a run in one process wrote a checkpoint as a single file, step-N.pt
 Today's checkpoints are folders.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Mapping, Sequence
 from pathlib import Path

@@ -3,8 +3,6 @@
 A `source` is a ModelSource, which says where a teacher is and what its pdmd.json states, without loading weights.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from typing import Any
 

@@ -5,8 +5,6 @@ since that needs the files. So these functions take the loaded `teacher`, or the
 are generators, because each further checksum may have to read weights.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any

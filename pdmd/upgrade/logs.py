@@ -1,7 +1,5 @@
 """Upgrades a run's log, and its record of a tracker."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from pathlib import Path

@@ -5,8 +5,6 @@ tries each reader in READINGS, until one gives the recorded prompts. A reader re
 ("prompts.txt, line 3", {"text": "a cat"}), and is built from the steps of today's reader.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Sequence
 from importlib.resources import files

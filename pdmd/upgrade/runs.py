@@ -3,8 +3,6 @@
 `content` is the parsed file. Its key "made_of" says what the run began with, and "pdmd" names its release.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from typing import Any
 

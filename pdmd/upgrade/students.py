@@ -1,7 +1,5 @@
 """Upgrades a student's student.json."""
 
-from __future__ import annotations
-
 from typing import Any
 
 

@@ -1,7 +1,5 @@
 """A person's machine: pdmd installed from its wheel, an empty home, and a hub that has tiny models."""
 
-from __future__ import annotations
-
 import os
 import sys
 from collections.abc import Callable, Iterator

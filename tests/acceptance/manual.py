@@ -1,7 +1,5 @@
 """The commands in the manual, and how they are shortened for a test."""
 
-from __future__ import annotations
-
 import re
 import shlex
 from dataclasses import dataclass

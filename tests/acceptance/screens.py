@@ -1,7 +1,5 @@
 """What each kind of command has to show on the screen, and to leave in its folder."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -1,7 +1,5 @@
 """The tiny models and the files that take the place of those that the manual names."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from collections.abc import Callable, Iterable

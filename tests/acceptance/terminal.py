@@ -1,7 +1,5 @@
 """A pseudo-terminal of 80 columns, whose screen is read through a terminal emulator."""
 
-from __future__ import annotations
-
 import os
 import re
 import select

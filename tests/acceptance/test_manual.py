@@ -3,8 +3,6 @@
 A page's commands run in their order, in one folder.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

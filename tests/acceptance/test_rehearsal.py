@@ -4,8 +4,6 @@ The card, the text encoders and the judge of the prompts have 1/500 of their rea
 text encoder and the judge do not fit together.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """A command that pdmd prints works when it is pasted, also for a folder with spaces and quotes in its name."""
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -1,8 +1,6 @@
 """The benchmark's public functions take each argument in each of its usual types, in any of torch's modes, and name an
 argument of another type in one line. Each function used to convert its own arguments, and crashed on the rest."""
 
-from __future__ import annotations
-
 import inspect
 import os
 import random

@@ -1,7 +1,5 @@
 """Generation: resumable at any sample; a sample is the same to the last bit however it came to be made."""
 
-from __future__ import annotations
-
 import json
 import threading
 from collections.abc import Sequence

@@ -8,8 +8,6 @@ step. A job takes a third of a second, so the steps are shuffled like a deck, wh
 PDMD_HISTORIES sets the number of long histories.
 """
 
-from __future__ import annotations
-
 import os
 import shutil
 from dataclasses import replace

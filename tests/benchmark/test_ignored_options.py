@@ -1,7 +1,5 @@
 """An option that has no effect is named in one line, and does not change the exit code."""
 
-from __future__ import annotations
-
 import inspect
 import json
 import shlex

@@ -1,7 +1,5 @@
 """`pdmd.lpips` and the other metric functions: what they take, and that their values are those of `pdmd bench`."""
 
-from __future__ import annotations
-
 import itertools
 import subprocess
 import sys

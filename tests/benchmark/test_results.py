@@ -1,7 +1,5 @@
 """result.json: every result is of its schema, which refuses what `load` refuses, and says what made it and where."""
 
-from __future__ import annotations
-
 import copy
 import json
 import os

@@ -1,7 +1,5 @@
 """A run from end to end on a small suite; result.json there and back; the report."""
 
-from __future__ import annotations
-
 import csv
 import shutil
 from dataclasses import replace

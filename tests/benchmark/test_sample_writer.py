@@ -1,7 +1,5 @@
 """A model that leaves the CPU alone makes its next sample while the last one is written, and nothing else changes."""
 
-from __future__ import annotations
-
 import os
 import time
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Intervals and tests: published examples, enumeration, dualities, and what they cover."""
 
-from __future__ import annotations
-
 import itertools
 import math
 import tracemalloc

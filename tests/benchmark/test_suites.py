@@ -1,7 +1,5 @@
 """Suites and prompt files: strict reading, and the shipped file is what its function makes."""
 
-from __future__ import annotations
-
 import re
 import sys
 from importlib.resources import files

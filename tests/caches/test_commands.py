@@ -3,8 +3,6 @@
 The other files of this folder test each cache by itself. These tests also cover the way from a command to its cache.
 """
 
-from __future__ import annotations
-
 import json
 import shutil
 from collections.abc import Callable

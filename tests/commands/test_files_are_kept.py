@@ -4,8 +4,6 @@ Each call that works is repeated in a folder full of runs, results, baselines an
 time. The arguments come from the parser and from the signatures, so a new option joins by itself.
 """
 
-from __future__ import annotations
-
 import inspect
 import json
 import os

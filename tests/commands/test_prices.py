@@ -4,8 +4,6 @@ People rent GPUs and disks by these figures. Nothing here calls pdmd's own estim
 read the screen and the JSON.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import re

@@ -1,7 +1,5 @@
 """Each test runs one command on one format, and compares what it has made with the outcome for the plainest format."""
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Writes the same prompts, manifest, gates or LoRA in each format, as the programs behind that format do."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from pathlib import Path

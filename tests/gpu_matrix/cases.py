@@ -4,8 +4,6 @@ A refused run shows nothing about its other values, and a setting without effect
 pairs that cause either are kept out of the generated runs, and each of them gets a run of its own.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import covertable

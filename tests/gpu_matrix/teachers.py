@@ -4,8 +4,6 @@ As in a published model, the transformer's blocks and the text encoder are most 
 holds a network too many on a GPU. The samples have only a few tokens, which keeps the runs quick.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -3,8 +3,6 @@
 A dry run takes each command as it stands. The run itself gets a tiny stand-in for the teacher, and few updates.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shlex

@@ -1,7 +1,5 @@
 """Every pair of settings trains within its estimate and writes its student, or is refused before it costs time."""
 
-from __future__ import annotations
-
 import inspect
 import re
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """Takes one run on a simulated machine from its dry run to a sample of its student, in the current folder."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from collections.abc import Mapping, Sequence

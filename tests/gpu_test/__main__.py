@@ -20,8 +20,6 @@ examples:
 # For each part, this program starts itself again with `--rows-of NAME`, so that a part that crashes or hangs does not
 # stop the others. The child process prints each row as a line of JSON.
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

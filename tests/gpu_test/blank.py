@@ -4,8 +4,6 @@ The time and memory of a training step do not depend on the weights, so the GPU 
 download. Stand-ins replace the tokenizer and the text encoder.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 from types import SimpleNamespace

@@ -7,8 +7,6 @@ and a merged LoRA.
 `whole_job` yields the rows of a table in the test's report. A row is a dict, and its key `passed` makes it a check.
 """
 
-from __future__ import annotations
-
 import json
 import shlex
 import tempfile

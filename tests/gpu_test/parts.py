@@ -11,8 +11,6 @@ Each part imports what it needs when it runs. So the first part answers within s
 the parts that need it.
 """
 
-from __future__ import annotations
-
 import statistics
 import tempfile
 import time

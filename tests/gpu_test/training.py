@@ -9,8 +9,6 @@ settings, `fake` is the critic, `fits` its updates for each update of the studen
 validation.
 """
 
-from __future__ import annotations
-
 import json
 import tempfile
 import time

@@ -1,7 +1,5 @@
 """One checksum for a model, however its files were fetched, and no second reading of large files."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import shutil

@@ -1,7 +1,5 @@
 """Downloads from a server on this machine: transient errors are retried, others are not, and no partial file stays."""
 
-from __future__ import annotations
-
 import hashlib
 import os
 import re

@@ -1,7 +1,5 @@
 """Every file gets the mode that the umask asks for. safetensors alone would hide the weights from other users."""
 
-from __future__ import annotations
-
 import os
 import stat
 import sys

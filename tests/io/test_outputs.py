@@ -1,7 +1,5 @@
 """pdmd knows its files by a marker, keeps one earlier copy of them, and never loses or misreads a user's file."""
 
-from __future__ import annotations
-
 from functools import partial
 
 import numpy as np

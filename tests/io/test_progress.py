@@ -1,7 +1,5 @@
 """The progress bars show how many are done and how long the rest takes."""
 
-from __future__ import annotations
-
 import io
 from types import SimpleNamespace
 

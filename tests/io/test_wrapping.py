@@ -1,7 +1,5 @@
 """Errors and warnings wrap between words in a terminal, keep their commands whole, and stay one line in a pipe."""
 
-from __future__ import annotations
-
 import io
 import os
 import sys

@@ -1,7 +1,5 @@
 """Media files: what is written can be read, with the exact frame rate; bad files are refused."""
 
-from __future__ import annotations
-
 from fractions import Fraction
 
 import av

@@ -1,7 +1,5 @@
 """Clips and images of other tools are read as a player or viewer shows them, or refused in one line."""
 
-from __future__ import annotations
-
 import os
 import struct
 from fractions import Fraction

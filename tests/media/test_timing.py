@@ -1,7 +1,5 @@
 """Frames that are shown for different times are resampled to a constant frame rate."""
 
-from __future__ import annotations
-
 from fractions import Fraction
 
 import numpy as np

@@ -1,7 +1,5 @@
 """What would break or crawl on a GPU, checked without one. More of this kind is in tests/distributed/."""
 
-from __future__ import annotations
-
 import json
 import signal
 from pathlib import Path

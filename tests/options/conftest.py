@@ -1,7 +1,5 @@
 """Tiny models for the commands, what stock diffusers makes with them, and a record of what their networks get."""
 
-from __future__ import annotations
-
 import functools
 import json
 import shutil

@@ -4,8 +4,6 @@ The options for sampling are tried with a pipeline beside a student, or with a s
 option is meant for only some models.
 """
 
-from __future__ import annotations
-
 import csv
 import json
 import shutil

@@ -3,8 +3,6 @@
 `slow` has a quarter of the motion of `base`, so it fails the default gates. `copy` has the clips of `base`.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The options of `pdmd export`. The reference is the teacher's weights with the student's adapter added by hand."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """The options of `pdmd history`, judged by its page."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """The options of `pdmd prompts`, judged against the suites' own files."""
 
-from __future__ import annotations
-
 import csv
 import json
 from pathlib import Path

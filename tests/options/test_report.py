@@ -1,7 +1,5 @@
 """The options of `pdmd report`, judged by its table. `slow` has a quarter of the motion of `base`."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pandas as pd

@@ -1,7 +1,5 @@
 """The options of `pdmd sample`. The reference is the image that stock diffusers makes."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

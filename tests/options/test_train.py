@@ -3,8 +3,6 @@
 tests/train/test_against_paper.py follows the settings of --set, and tests/commands/test_prices.py the dry run.
 """
 
-from __future__ import annotations
-
 import json
 import signal
 from collections.abc import Callable, Iterator

@@ -1,7 +1,5 @@
 """The captions that a run trains on by default, and the summary of a run's prompts."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re

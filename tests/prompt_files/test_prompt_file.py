@@ -1,7 +1,5 @@
 """Text as people save it, prompts in every kind of file, and tables that pdmd writes."""
 
-from __future__ import annotations
-
 import csv
 import hashlib
 import io

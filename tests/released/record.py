@@ -6,8 +6,6 @@ The samples of store.py are archived (archives.py). VERSION.txt gets a line for 
 those samples. It has no measured values, so it is the same on every machine.
 """
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

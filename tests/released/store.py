@@ -1,7 +1,5 @@
 """A small sample of everything that pdmd stores. record.py packs it for a release, and test_stored.py opens it."""
 
-from __future__ import annotations
-
 import shutil
 from contextlib import chdir
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The package as users install it: the files in the wheel, and its commands in a new environment."""
 
-from __future__ import annotations
-
 import json
 import re
 import sys

@@ -4,8 +4,6 @@ Each release's archive has a small sample of every kind, made by store.py. Two c
 sample is that of the first, 8c2a168.
 """
 
-from __future__ import annotations
-
 import csv
 import dataclasses
 import json

@@ -1,7 +1,5 @@
 """The paper's tables: what counts as shown, on made-up numbers, and whole tables from the command to the page."""
 
-from __future__ import annotations
-
 import csv
 import json
 import re

@@ -1,7 +1,5 @@
 """A LoRA on top of a student, such as a style, reaches every expert, and each expert keeps its own steps."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -1,7 +1,5 @@
 """`pdmd bench --dry-run` states what the run would do, without loading weights or writing a file."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager

@@ -1,7 +1,5 @@
 """A model is the same by every route: as a pipeline, as a student's teacher, with --lora, and as an export."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -1,7 +1,5 @@
 """What pdmd prints and records about sampling is what the network got, on every route."""
 
-from __future__ import annotations
-
 import inspect
 import json
 import re

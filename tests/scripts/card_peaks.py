@@ -3,8 +3,6 @@
 python -m tests.scripts.card_peaks
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable
 from pathlib import Path

@@ -7,8 +7,6 @@ as gate_error_rates.py does, with their artefacts, and gives the student a known
 prompts twice: in rounds, and all at once.
 """
 
-from __future__ import annotations
-
 import argparse
 import csv
 import json

@@ -6,8 +6,6 @@ Speeds are log-normal over prompts, a quarter of the clips only creep, and each 
 suite's other default gates take part, with no loss, because they share the rate of false alarms.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Callable
 

@@ -10,8 +10,6 @@ exits with 1 if there is any.
 With --work, the folders and the commit's answers are kept, so that you can look at a case, and a second run is quicker.
 """
 
-from __future__ import annotations
-
 import argparse
 import contextlib
 import io

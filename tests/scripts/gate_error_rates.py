@@ -7,8 +7,6 @@ with replacement, and swaps the two sides of each prompt at random. That leaves 
 prompt to prompt as the real ones do. The student then gets a known loss.
 """
 
-from __future__ import annotations
-
 import argparse
 from collections.abc import Mapping, Sequence
 from dataclasses import replace

@@ -5,8 +5,6 @@
 PAIRS has labels.csv (name, label, kind), and for each name a folder with reference.EXT and new.EXT.
 """
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

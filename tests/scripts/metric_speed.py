@@ -5,8 +5,6 @@
 Both sides get the same weights and pixels, and take turns on one thread. Loading a network is not timed.
 """
 
-from __future__ import annotations
-
 import statistics
 import sys
 import tempfile

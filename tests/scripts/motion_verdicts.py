@@ -8,8 +8,6 @@ prompt's mean. The student's flow is then scaled to a known loss on these prompt
 default gates and counts judge the clips round by round.
 """
 
-from __future__ import annotations
-
 import argparse
 import tarfile
 import tempfile

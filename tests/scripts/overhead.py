@@ -9,8 +9,6 @@ Each round measures, with one thread and empty caches:
 DINOv2's weights have to be in the Hugging Face cache.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import statistics

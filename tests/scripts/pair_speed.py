@@ -3,8 +3,6 @@
 python -m tests.scripts.pair_speed REFERENCE NEW
 """
 
-from __future__ import annotations
-
 import subprocess
 import sys
 import tempfile

@@ -8,8 +8,6 @@ reports/real. The first run takes about half an hour on one core. Later runs tak
 PDMD_CACHE to an empty folder while you change scoring/blank_frames.py.
 """
 
-from __future__ import annotations
-
 import argparse
 import tarfile
 from collections import defaultdict

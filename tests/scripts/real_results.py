@@ -6,8 +6,6 @@ SAMPLES is as for `real_students`, but may lack sets. Run it with an empty HF_HU
 network. The models with a moderate change are left out, because either verdict is right for them.
 """
 
-from __future__ import annotations
-
 import sys
 import tarfile
 from pathlib import Path

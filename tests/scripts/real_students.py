@@ -6,8 +6,6 @@ SAMPLES has a folder SET/base and a folder SET/MODEL for each line of reports/re
 repositories. WORK gets the results, `measured.csv` and `values.jsonl`. A stopped run continues from the cached scores.
 """
 
-from __future__ import annotations
-
 import argparse
 import csv
 import json

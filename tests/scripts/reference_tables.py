@@ -6,8 +6,6 @@ A page marks the place of a table with two comments, `<!-- table: NAME -->` and 
 replaces what stands between them, and leaves the rest of the page as it is.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence

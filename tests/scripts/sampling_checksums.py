@@ -8,8 +8,6 @@ shifted, for settings that it refused only while sampling, and for levels over a
 student, which it refused. Its checksums of samples depend on the machine.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re

@@ -3,8 +3,6 @@
 python -m tests.scripts.settings_page > docs/settings.md
 """
 
-from __future__ import annotations
-
 import inspect
 import re
 from dataclasses import replace

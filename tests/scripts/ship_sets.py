@@ -5,8 +5,6 @@ python -m tests.scripts.ship_sets IMAGES [FILE...]     all sets, or those with t
 What a file already has is kept, and new images are cached, so the program can be stopped and started again.
 """
 
-from __future__ import annotations
-
 import json
 import sys
 from collections.abc import Mapping

@@ -6,8 +6,6 @@ CLIPS is a folder of clips of 832 x 480 with at least 33 frames, such as `mogan-
 shows the base's clips at half the base's speed, under a faster pan. WORK gets the copies and their results.
 """
 
-from __future__ import annotations
-
 import sys
 from fractions import Fraction
 from pathlib import Path

@@ -7,8 +7,6 @@
 metric, in turns and on one thread, and adds up the CPU time.
 """
 
-from __future__ import annotations
-
 import argparse
 import tempfile
 import time

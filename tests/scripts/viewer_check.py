@@ -5,8 +5,6 @@
 Shots of FILM stand for samples. Each is measured once, into OUT. A comparison is then put together from their rows.
 """
 
-from __future__ import annotations
-
 import sys
 from collections import Counter
 from collections.abc import Iterator, Sequence

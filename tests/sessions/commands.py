@@ -1,7 +1,5 @@
 """Runs pdmd's commands for the programs of this folder."""
 
-from __future__ import annotations
-
 import argparse
 import os
 import shlex

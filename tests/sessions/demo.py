@@ -1,7 +1,5 @@
 """Distils the built-in teacher with a short recipe of Phased DMD, and judges the student's motion as CI would."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import sys

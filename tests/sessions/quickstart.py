@@ -1,7 +1,5 @@
 """The paper's result in minutes: on the toy `pans`, Phased DMD keeps more motion than SGTS, which fails its gate."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

@@ -1,7 +1,5 @@
 """Trains the default students, and fails if one is worse than its baseline or its teacher."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import os

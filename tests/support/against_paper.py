@@ -1,7 +1,5 @@
 """Steps a trainer beside the transcription of the paper, and compares their weights and gradients."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 
 import pytest

@@ -1,7 +1,5 @@
 """Clips that show nothing, as failed trainings make them. Each is a function of frames, height, width and a seed."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import cv2

@@ -4,8 +4,6 @@ A `Checkout` says what the project is like today, and a `Job` is its commands. `
 runs the second there. Each command gets a forked process, so it imports the model anew, and can be killed.
 """
 
-from __future__ import annotations
-
 import json
 import os
 import sys

@@ -1,7 +1,5 @@
 """Made-up embeddings for comparisons of unpaired sets."""
 
-from __future__ import annotations
-
 import cv2
 import numpy as np
 

@@ -1,7 +1,5 @@
 """Clips for comparisons with libraries that have their own decoder."""
 
-from __future__ import annotations
-
 from fractions import Fraction
 from pathlib import Path
 

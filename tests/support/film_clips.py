@@ -1,7 +1,5 @@
 """Small clips of the example film, and the harmless drift that another kernel would give them."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from functools import cache
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The bytes of a folder's files, to check that two folders are identical."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 

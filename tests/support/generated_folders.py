@@ -4,8 +4,6 @@
 student's folder usually looks like the base's, and sometimes differs in one of these choices.
 """
 
-from __future__ import annotations
-
 import io
 import json
 import random

@@ -1,7 +1,5 @@
 """Runs the steps of pdmd's GitHub action, against a stand-in for GitHub's API on the loopback address."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

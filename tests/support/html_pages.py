@@ -1,7 +1,5 @@
 """Parses a report's HTML page, and checks that the page is well formed and self-contained."""
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from dataclasses import dataclass, field

@@ -1,7 +1,5 @@
 """A hub on the loopback address, which can fail chosen requests."""
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re

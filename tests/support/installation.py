@@ -1,7 +1,5 @@
 """Builds pdmd's wheel, and installs it into an environment of its own, as users have it."""
 
-from __future__ import annotations
-
 import os
 import shutil
 import subprocess

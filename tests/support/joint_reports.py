@@ -1,7 +1,5 @@
 """The report of several results, its cells, and its lines in a terminal."""
 
-from __future__ import annotations
-
 import io
 from pathlib import Path
 

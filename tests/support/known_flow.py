@@ -1,7 +1,5 @@
 """Tracking shots whose true optical flow is known, and a stand-in for RAFT that returns it."""
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass

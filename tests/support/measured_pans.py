@@ -1,7 +1,5 @@
 """Measured results of tiny clips that pan over patches of colour, for the tests of the page."""
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Clips whose motion is known: an oval part of one photograph moves over another. Artefacts can add flow to them."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Folders of clips in which a textured square moves at a known speed."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import numpy as np

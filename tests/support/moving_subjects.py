@@ -1,7 +1,5 @@
 """Clips in which a round subject moves at a known speed, while the camera pans, zooms or rotates."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path

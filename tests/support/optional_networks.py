@@ -1,7 +1,5 @@
 """A benchmark of two functions, with stand-ins for the optional networks."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Pairs two lists of file names, as a comparison pairs the files of two folders."""
 
-from __future__ import annotations
-
 from pdmd.benchmark.samples.manifest import NAME, Sample
 from pdmd.benchmark.samples.matching.pairing import JointTable, joint_table, table_from_names
 

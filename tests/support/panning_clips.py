@@ -1,7 +1,5 @@
 """Smooth random pictures and clips that pan over them, as arrays or tensors."""
 
-from __future__ import annotations
-
 import cv2
 import numpy as np
 import torch

@@ -3,8 +3,6 @@
 Tests compare whole trainings with this file. It keeps the paper's alpha and sigma, and simplifies nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Sequence
 from copy import deepcopy
 from dataclasses import dataclass

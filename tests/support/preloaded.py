@@ -9,8 +9,6 @@ The server and the client both run this file. Its top-level imports are from the
 fast.
 """
 
-from __future__ import annotations
-
 import atexit
 import gc
 import importlib

@@ -3,8 +3,6 @@
 Nothing here comes from pdmd's own tables, so a reader that expects another layout fails.
 """
 
-from __future__ import annotations
-
 import hashlib
 from pathlib import Path
 

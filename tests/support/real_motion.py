@@ -1,8 +1,6 @@
 """Clips of real sizes whose flow is known. The pictures are "dead leaves": shapes of every size over one another, some
 with texture and some without, which have the statistics of photographs (Lee et al., 2001)."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 

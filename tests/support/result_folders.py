@@ -1,7 +1,5 @@
 """Writes result folders with made-up scores and no media."""
 
-from __future__ import annotations
-
 import csv
 import json
 from collections.abc import Callable, Mapping, Sequence

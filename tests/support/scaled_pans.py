@@ -1,7 +1,5 @@
 """`pans` with larger latents. Like a large model's samples, its clips are decided at high noise levels."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from torch import Tensor, nn

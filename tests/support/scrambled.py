@@ -3,8 +3,6 @@
 It reads a JSON list of the arguments of `pdmd.compare` from its standard input, and prints what decides in each.
 """
 
-from __future__ import annotations
-
 import ast
 import json
 import random

@@ -1,7 +1,5 @@
 """A stand-in for the networks of the optional metrics, which can fail at any stage."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

@@ -4,8 +4,6 @@ A model's scheduler and prompts decide whether pdmd samples it with Euler steps 
 like `sprites`, and takes Euler steps. Those in MODELS take the route of their published models.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from functools import partial

@@ -5,8 +5,6 @@
 downloads the makers' own files into a folder, as far as they can be reached. `nox -s weights` does that.
 """
 
-from __future__ import annotations
-
 import os
 import sys
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Builds a run's trainer at the start of any stage, steps a trainer to its end, and reads its weights."""
 
-from __future__ import annotations
-
 from torch.nn.utils import parameters_to_vector
 
 from pdmd.config import Config

@@ -1,8 +1,6 @@
 """Changes to a clip: visible artefacts such as few-step students show, and harmless changes that only look different
 from the base."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 
 import cv2

@@ -3,8 +3,6 @@
 It answers the GraphQL operations that the client needs to start and to resume a run, and takes its file stream.
 """
 
-from __future__ import annotations
-
 import gzip
 import json
 import re

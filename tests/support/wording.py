@@ -14,8 +14,6 @@ If a test asserts that a message is absent, some test has to find the same line 
 Otherwise the line could go out of date unnoticed, and the message would always seem absent.
 """
 
-from __future__ import annotations
-
 import re
 from string import Formatter
 

@@ -1,7 +1,5 @@
 """A model's folder is checked once, where its name is resolved, so every command gives the same answer about it."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from collections.abc import Callable

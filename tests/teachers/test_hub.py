@@ -1,7 +1,5 @@
 """Models by their id, from a hub on this machine: a failure is never taken for an absent file, and a commit is kept."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

@@ -1,7 +1,5 @@
 """A teacher, a pipeline and a student of Wan2.2 give each LoRA file to the same transformers, and say the same."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """What a student's model card says: the hub accepts its front matter, and nothing private is in it."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

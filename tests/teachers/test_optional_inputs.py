@@ -1,7 +1,5 @@
 """A user who distils a pipeline with further inputs learns that the student never sees them."""
 
-from __future__ import annotations
-
 import shutil
 from types import SimpleNamespace
 

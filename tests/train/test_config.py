@@ -1,7 +1,5 @@
 """A run's settings: the teacher's recipe, the user's file over it, and what is set over both. A mistake is one line."""
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Mapping, Sequence

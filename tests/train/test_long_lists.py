@@ -1,7 +1,5 @@
 """A run encodes no more of a long list of prompts than it can draw."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from pathlib import Path

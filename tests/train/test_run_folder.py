@@ -1,7 +1,5 @@
 """A run's folder opens from anywhere, and that of a newer pdmd says so."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 from typing import Any

@@ -1,7 +1,5 @@
 """The recipe of `nox -s demo`: the demo calls it short, and its student still keeps the teacher's motion."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -8,8 +8,6 @@
 A ModelSource is what a model's name stands for, without loaded weights. A Request is the run of one suite.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Mapping, Sequence
 from dataclasses import replace

@@ -14,8 +14,6 @@ In all three cases, `request.base_file` is the path of the base's result.json.
 All this is checked before the first sample is made, so that no run ends with results that cannot be judged.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Mapping
 from dataclasses import replace

@@ -2,8 +2,6 @@
 once. Each check raises UserError.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 

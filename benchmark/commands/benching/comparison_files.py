@@ -3,8 +3,6 @@
 The files are those of `pdmd compare`, and are written by the same reporter.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 

@@ -9,8 +9,6 @@ A "module" is the user's own network, wrapped in a FlowModel. `call` holds what 
 as models that are in memory.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING

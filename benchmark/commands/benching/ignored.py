@@ -5,8 +5,6 @@ the samples of --media are already there". Each such kind of input is a Case, an
 every option. `warn_for_requests` finds out which cases apply, and ../../running/ignored_options.py prints the lines.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import fields
 from typing import TYPE_CHECKING, Any

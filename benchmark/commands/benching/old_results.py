@@ -5,8 +5,6 @@ name on the command line. Once the names are certain, it takes back its marks on
 command that shows before any model is loaded leaves no mark.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Collection, Iterator, Sequence

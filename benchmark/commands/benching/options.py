@@ -7,8 +7,6 @@ A help text may end with its default in brackets, after two spaces. pdmd/command
 "[default: ...]".
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path

@@ -22,8 +22,6 @@ each of these steps has a section below. The "overrides" are the options that ch
 --steps. A pipeline's "base" is the same pipeline without its LoRAs and changed settings (`alias_of`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial

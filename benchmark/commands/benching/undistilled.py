@@ -5,8 +5,6 @@ The solvers are "euler", "pc" (a predictor-corrector), and "unguided", which is 
 the NFE. `Guided` is pdmd's sampler for a teacher with CFG.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 

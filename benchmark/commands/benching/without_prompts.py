@@ -5,8 +5,6 @@ toy teacher whose samples are points around a few modes. Its students are measur
 each mode.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass, field
 from pathlib import Path

@@ -13,8 +13,6 @@ The functions share these arguments:
     formats  for each side, a function that gives a file's size and frame rate
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import replace

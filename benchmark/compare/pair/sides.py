@@ -15,8 +15,6 @@ The gates matter here because their metrics must be among those that are measure
 A saved result has two places: `path` is its result.json, and `home` is the folder of its samples.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path

@@ -3,8 +3,6 @@
 equal_noise.py chooses the clips. The values go into the cache of scores, so a second comparison costs nothing.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from itertools import cycle
 from pathlib import Path

@@ -11,8 +11,6 @@ The built-in metrics skip a few of these `samples` too: the `skipped_pairs`, whi
 The other properties each answer one question about the two results, and can be read alone. None opens a sample.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace

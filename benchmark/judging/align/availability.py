@@ -12,8 +12,6 @@ There are three kinds of metric:
 - For a user's metric, a result also stores checksums of its code.
 """
 
-from __future__ import annotations
-
 from collections.abc import Set
 from dataclasses import dataclass
 from pathlib import Path

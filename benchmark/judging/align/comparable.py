@@ -4,8 +4,6 @@ A base and a student can only be compared if they had the same prompts, seeds an
 were measured by the same estimators (same_measuring.py). `check_comparable` runs these checks in order.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path

@@ -6,8 +6,6 @@ A rule hands its result to `corrected`. Afterwards, `notes_on_moved_figures` wri
     base's; without that, it would have 410 % of the base's optical flow instead of 0 %
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from dataclasses import replace

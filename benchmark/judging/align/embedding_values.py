@@ -8,8 +8,6 @@ seeds_alike      how similar one model's samples of the same prompt are
 dinov3_likeness  how similar the student's samples are to the base's, by DINOv3
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 from dataclasses import replace

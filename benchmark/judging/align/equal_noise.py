@@ -5,8 +5,6 @@ For example, a grainy student's clip has a flow of 1.5, and the base's clean cli
 the base's clip gets 1.4. The comparison then uses 1.5 against 1.4.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, replace

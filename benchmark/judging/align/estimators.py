@@ -8,8 +8,6 @@ A result's provenance has an entry for each network, here called its `record`, s
 "sha256": "..."}. SOURCES lists the networks whose weights pdmd can download.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping
 from typing import Any
 

@@ -9,8 +9,6 @@ results, and judging/not_judged.py keeps the student from passing.
 A "measurement" is a metric, or STATISTICS: the columns of items.csv from which artefacts are counted.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path

@@ -4,8 +4,6 @@ A note such as "2 of the student's images are black" may change how the verdict 
 "the base's samples were downscaled", only says how the comparison was made. No rule reads either.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from itertools import chain
 

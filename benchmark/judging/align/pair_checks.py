@@ -7,8 +7,6 @@ The errors have classes of their own, so that `pdmd compare` can tell when the t
 unpaired sets.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from pathlib import Path

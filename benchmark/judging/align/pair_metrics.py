@@ -12,8 +12,6 @@ Some samples would distort these means, so three rules correct them:
 `corrected(before, after, rule, note)` returns `after`, with a record of what the rule has changed for the report.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Set
 from dataclasses import replace
 from itertools import compress

@@ -3,8 +3,6 @@
 `Embeddings` are vectors by prompt id, and then by seed.
 """
 
-from __future__ import annotations
-
 from collections.abc import Set
 from itertools import chain
 

@@ -5,8 +5,6 @@ says how to measure the student as the base was measured. Different versions of 
 a different version of a metric is left to measure_again.py.
 """
 
-from __future__ import annotations
-
 import os
 import shlex
 from collections.abc import Mapping

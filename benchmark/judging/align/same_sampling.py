@@ -7,8 +7,6 @@ Each check raises UserError for the first property that differs, such as:
 A result records these properties in its `generation`. `made` is the same record, with types.
 """
 
-from __future__ import annotations
-
 from ...results.saved import SavedResult
 from ...samples.frame_format import FrameFormat, format_of, frame_format, is_rounded_rate, nearly, same_formats
 from ...samples.matching.file_names import compact, words

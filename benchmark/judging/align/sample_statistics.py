@@ -1,7 +1,5 @@
 """Averages a column of items.csv, such as the contrast, by prompt, over the samples that both results can compare."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import compress
 

@@ -14,8 +14,6 @@ area times its speed. A dog that covers a tenth of the frame and runs 5 pixels a
 Each step goes through `corrected(before, after, rule, note)`, which returns `after` with a record for the report.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from itertools import compress
 

@@ -5,8 +5,6 @@ gaps are tolerated in another tool's samples, where a file may be odd, and in a 
 sample.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence, Set
 
 from pdmd.errors import listed

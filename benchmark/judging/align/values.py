@@ -8,8 +8,6 @@
 3. Write the notes that tell the user how the samples were paired, and which were left out (notes.py).
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path

@@ -4,8 +4,6 @@ A measurement is one of pdmd's own metrics, or STATISTICS, the statistics from w
 metric is told apart by its code instead (results/stored_user_metrics.py).
 """
 
-from __future__ import annotations
-
 from ...metrics.table import SUBJECT_MOTION, spec
 from ...results.judging import STATISTICS, is_custom, recorded_judging
 from ...results.schema import Result

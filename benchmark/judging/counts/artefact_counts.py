@@ -8,8 +8,6 @@ Such a count is a finding, however wide the confidence interval of a mean is. Th
 4. Add the count of the clips that decay (decaying_clips.py).
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from itertools import compress

@@ -8,8 +8,6 @@ Some artefacts are "relative": their detector compares a sample with its partner
 chance, and so need more proof. Everywhere, `names` are the artefacts of one count: usually one, or else a group.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from ...artefacts.detectors import of_nearly_all

@@ -12,8 +12,6 @@ steps typically reaches 1.2, whereas swapped colours or a flash reach 4. So ther
 damaged_pairs.py and wrong_starts.py both use these grades.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass

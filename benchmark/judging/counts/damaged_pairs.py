@@ -10,8 +10,6 @@ trained student usually draws other scenes, and is then only checked for swapped
 All steps compare the stored signatures, and open no sample.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import replace

@@ -10,8 +10,6 @@ limit for that kind of decay, is the clip's `excess`. A clip decays if its exces
 `decaying` finds such clips, and `check_decay` fails the student if they are the majority.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from itertools import compress
 

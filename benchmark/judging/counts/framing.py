@@ -8,8 +8,6 @@ Everything works on the cells of signatures, uint8 (key frames, rows, columns, c
 A cell's channels have its luma, its chroma and its amount of detail.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass
 

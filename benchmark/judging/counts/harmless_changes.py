@@ -8,8 +8,6 @@ All work on the cells of signatures, uint8 (key frames, rows, columns, channels)
 channels: its luma, its two chroma values and its detail.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Mapping, Sequence
 
 import cv2

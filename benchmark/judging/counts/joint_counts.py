@@ -7,8 +7,6 @@ counts", which count the samples that have any artefact of a group.
 A "total failure" is a sample that is blank, pure noise or frozen. It hides the sample's other artefacts.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 
 from ...artefacts.faults import BRIGHT, TOTAL_FAILURES, detectors

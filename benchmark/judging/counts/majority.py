@@ -3,8 +3,6 @@
 Good models have a few such samples, so the fault only fails if most samples have it: 6 of 10 clips fail, and 5 pass.
 """
 
-from __future__ import annotations
-
 import numpy as np
 
 from ...artefacts.detectors import MIN_SAMPLES

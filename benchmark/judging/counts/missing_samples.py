@@ -4,8 +4,6 @@ The missing samples may be the hard ones, and the missing frames may be those in
 on the rest could flatter the student.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import StrEnum

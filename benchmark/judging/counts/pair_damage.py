@@ -8,8 +8,6 @@ Each excuse undoes a harmless change in the student's sample, and the pair is so
 3. The framing differs, such as a zoom by 20 %. The part that both samples show then gets the first two excuses again.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from enum import Enum, auto

@@ -4,8 +4,6 @@ For example, 2 of the base's 20 clips flicker, and 7 of the student's. The `rise
 and 1 got better, the sign test gives `p` = 0.06.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass, replace

@@ -9,8 +9,6 @@ with 20 clips and a base without any artefact:
     2 clips are blurred   passes, and is hidden, because the detector of blur also fires by chance
 """
 
-from __future__ import annotations
-
 from enum import Enum, auto
 
 from ...artefacts.detectors import Detector

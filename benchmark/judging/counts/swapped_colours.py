@@ -5,8 +5,6 @@ colours, such as green grass and a blue sky. So each bug is undone in turn. That
 from the base's in most prompts, and it moves the colours of a student with that bug closer.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import cv2

@@ -5,8 +5,6 @@ the image, the first frame of the base's clip stands in for it. A clip is excuse
 not start from the image either.
 """
 
-from __future__ import annotations
-
 from ...artefacts.faults import SHIFTED, WRONG_START
 from ...artefacts.same_sample import Damage
 from ...artefacts.signature import Signature

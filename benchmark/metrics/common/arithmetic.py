@@ -4,8 +4,6 @@ The means refuse NaN, so that the output of a failed estimator never passes as a
 which is how a metric says that a sample has no value. The message is shown to the user as the reason.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterable, Sequence
 

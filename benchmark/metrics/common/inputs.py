@@ -13,7 +13,7 @@ A "test world" is a built-in toy data set, such as moving shapes. Its "reader" i
 sample shows. items.csv is the table in a benchmark's result that has a row for each sample.
 """
 
-from __future__ import annotations
+from __future__ import annotations  # or inspect.signature would fail on the types that are imported late
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field

@@ -3,8 +3,6 @@
 All embeddings have length 1, so the cosine of two embeddings is their dot product.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Sequence
 
 import numpy as np

@@ -6,8 +6,6 @@ samples with the spec's formula, and averages over prompts. A "suite" is a set o
 world" is a built-in toy data set, in whose samples a program, the "reader", can tell what is shown.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace

@@ -4,8 +4,6 @@ Every image in a model's folder of samples is reduced to a thumbnail of 8 x 8 pi
 correlation of its thumbnail with the most similar other thumbnail. Lower is more diverse.
 """
 
-from __future__ import annotations
-
 import numpy as np
 
 from ..common.similarity import by_cosines

@@ -5,8 +5,6 @@ such a student. The value depends on which prompts are included. So SPEC has no 
 when two results are compared, over the prompts that both have.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import numpy as np

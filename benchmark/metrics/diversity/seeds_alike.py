@@ -5,8 +5,6 @@ student. When two results are compared, it must be taken over the samples that b
 the comparison computes the metric.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import numpy as np

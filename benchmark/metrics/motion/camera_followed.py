@@ -6,8 +6,6 @@ the clip, and the value is the share of that motion which goes in the stated dir
 move, and near -1 for the opposite move.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

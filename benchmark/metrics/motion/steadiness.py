@@ -10,8 +10,6 @@ frame is capped at the length of its median step, which one jump hardly changes.
 The benchmark gives `Steadiness` a clip's flow, one pair of frames at a time, and `PointTracks` follows the points.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any

@@ -16,8 +16,6 @@ judging/align/subjects.py decides which clips have a subject at all.
 2 to a pair, which gives a `Step`. `MovingPoints` applies rule 3 to three consecutive steps.
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from collections.abc import Sequence

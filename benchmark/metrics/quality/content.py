@@ -7,8 +7,6 @@ the middle frames. The prompt's value is the share of the other prompts that are
 This needs both results, so SPEC has no formula. A comparison computes the metric (judging/align/embedding_values.py).
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import numpy as np

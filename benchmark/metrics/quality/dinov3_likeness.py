@@ -6,8 +6,6 @@ held against the base's `dinov3_similarity`, which says how similar the base's i
 This needs both results, so SPEC has no formula. A comparison computes the metric (judging/align/embedding_values.py).
 """
 
-from __future__ import annotations
-
 import numpy as np
 
 from ..common.arithmetic import mean

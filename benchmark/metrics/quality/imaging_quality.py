@@ -4,8 +4,6 @@ The network MUSIQ (features/musiq.py) rates each frame from 0 to 100. As in VBen
 rating divided by 100.
 """
 
-from __future__ import annotations
-
 from ..common.inputs import SampleView
 from ..common.spec import UNFINISHED, MetricSpec, bounded
 

@@ -4,8 +4,6 @@ A vision-language model, by default Qwen2.5-VL (features/qwen_vl.py), is asked w
 value is the probability that it answers "Yes".
 """
 
-from __future__ import annotations
-
 from ..common.inputs import SampleView
 from ..common.spec import OFF_PROMPT, MetricSpec, bounded
 

@@ -9,8 +9,6 @@ Grain adds the same at both distances, so it neither hides blur nor counts as de
 value, which is how fog shows in small or enlarged images.
 """
 
-from __future__ import annotations
-
 import math
 
 import cv2

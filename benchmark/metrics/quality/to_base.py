@@ -5,8 +5,6 @@ by a PairMetric, and not by a MetricSpec like the other metrics. `--same-seed` c
 gives a clip the mean over its frames. This file has the formulas of PSNR and SSIM. LPIPS is in features/lpips.py.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass
 

@@ -3,8 +3,6 @@
 A prompt asks for words by putting them in double quotation marks, as in: a sign that says "Open today".
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable
 from itertools import chain

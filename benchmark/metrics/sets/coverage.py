@@ -9,8 +9,6 @@ i of each set belongs to group i % GROUPS, and a "replicate" is the coverage wit
 `kept_groups`, bool (replicates, GROUPS), says which groups each replicate keeps.
 """
 
-from __future__ import annotations
-
 import numpy as np
 
 from ...stats import t_interval

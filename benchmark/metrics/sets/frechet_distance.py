@@ -1,7 +1,5 @@
 """The Fréchet distance, as in FID, says how far apart the means and the covariances of two sets of embeddings are."""
 
-from __future__ import annotations
-
 import numpy as np
 
 from ...stats import t_interval

@@ -8,8 +8,6 @@ gives the error. Groups are left out of both sets, so the interval includes the 
     estimate = SMOOTH.interval(metric(reference, samples), replicates)
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Both sets are embeddings (n, d) of length 1, and the kernel of two embeddings is
 squared maximum mean discrepancy (MMD): the kernel's mean within each set, minus twice its mean across the sets.
 """
 
-from __future__ import annotations
-
 import numpy as np
 
 from ...stats import t_interval

@@ -6,8 +6,6 @@ mode_spread   by how much the points' standard deviation around their modes diff
 `Mixture.measure` has the formulas, and unpaired/points.py computes the metrics.
 """
 
-from __future__ import annotations
-
 from ...stats import t_interval
 from ..common.spec import FAR, MetricSpec
 

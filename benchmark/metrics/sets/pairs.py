@@ -3,8 +3,6 @@
 The whole matrix would take much memory, so it comes in blocks. This file also limits the size of a set.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 
 import numpy as np

@@ -6,8 +6,6 @@ neighbourhood, so it drops when samples look strange. A neighbourhood's edge is 
 larger cosine lies inside.
 """
 
-from __future__ import annotations
-
 import numpy as np
 
 from ...stats import t_interval

@@ -7,8 +7,6 @@ If a prompt states no colour, its seeds should give different colours. The metri
 factors that are left open, from 0 to 1.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence

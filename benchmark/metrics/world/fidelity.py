@@ -3,8 +3,6 @@
 It exists only in the built-in test worlds. The value is the share of the stated factors that the sample shows.
 """
 
-from __future__ import annotations
-
 from itertools import chain
 from typing import Any
 

@@ -5,8 +5,6 @@ world's small encoder embeds the samples. A distance between two sets has no val
 SPEC has no formula, and result.py adds the metric once the base model is scored.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 

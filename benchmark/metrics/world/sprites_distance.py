@@ -4,8 +4,6 @@ It is the mean perceptual distance over all pairs of a prompt's images, and high
 of LPIPS, with the world's small encoder in place of AlexNet.
 """
 
-from __future__ import annotations
-
 from ..common.spec import MetricSpec, bounded
 from ..lpips import lpips
 

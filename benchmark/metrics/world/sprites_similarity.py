@@ -4,8 +4,6 @@ It is the mean cosine of their embeddings over all pairs, and lower is more dive
 similarity, with the world's small encoder in place of DINOv3.
 """
 
-from __future__ import annotations
-
 from ..common.arithmetic import pair_mean
 from ..common.inputs import SeedsView
 from ..common.similarity import cosines

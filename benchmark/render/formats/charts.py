@@ -4,8 +4,6 @@ This module draws nothing. The Jinja templates in render/templates turn a `TimeP
 along an axis are in percent of the chart's width.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

@@ -1,7 +1,5 @@
 """Turns clips and images into what browsers can show, as files or as data URLs within a page."""
 
-from __future__ import annotations
-
 import contextlib
 import json
 import tempfile

@@ -4,8 +4,6 @@
 files, so they are escaped here, or their control characters are made `visible`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Escapes people's text, such as a model's name, so that pdflatex prints it without any package."""
 
-from __future__ import annotations
-
 import unicodedata
 
 #: The small Greek letters that LaTeX has a command for, such as \alpha. Unicode spells one of their names "lamda".

@@ -3,8 +3,6 @@
 Reports may be posted as comments on GitHub, and they quote prompts and file names, which can hold any character.
 """
 
-from __future__ import annotations
-
 import html
 import re
 from collections.abc import Iterable, Sequence

@@ -4,8 +4,6 @@ A page quotes prompts and file names, which can hold anything. So the templates 
 content security policy that blocks everything from outside.
 """
 
-from __future__ import annotations
-
 import base64
 import hashlib
 import os

@@ -4,8 +4,6 @@ Such a text may quote any path that the user has typed, and an absolute path oft
 quote a model's error, with a token in it. The terminal keeps the whole text.
 """
 
-from __future__ import annotations
-
 import os
 import re
 

@@ -4,8 +4,6 @@ There are three kinds of comparison: prompt by prompt, of samples from the same 
 has a subclass of `Reporter`, whose abstract methods supply the words, the table and the pictures.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import xml.etree.ElementTree as ET

@@ -3,8 +3,6 @@
 For example, the models wan-step-500 and wan-step-1000 are two checkpoints of the run "wan".
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple

@@ -1,7 +1,5 @@
 """Writes history.html and history.png, which have a curve for each metric of each suite."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass

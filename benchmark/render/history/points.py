@@ -5,8 +5,6 @@ replaced, so it gives a point for each of them, in the order of acceptance. Chec
 all other results by the time at which they were measured.
 """
 
-from __future__ import annotations
-
 import heapq
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass, replace

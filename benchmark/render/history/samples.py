@@ -1,7 +1,5 @@
 """Loads one prompt's samples from the results of a history, so that the page can show how they changed."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass

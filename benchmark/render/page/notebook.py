@@ -1,7 +1,5 @@
 """The view of a comparison in a notebook: its summary, and the base's and the student's sample of the worst prompt."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from markupsafe import Markup

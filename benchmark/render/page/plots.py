@@ -1,7 +1,5 @@
 """Lays out the page's two plots: each metric's change with its interval, and how a student's clips decay over time."""
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import numpy as np

@@ -1,8 +1,6 @@
 """The table of all prompts on a report's HTML page. It has a row for each prompt, worst first, and a column for each
 metric. A student's cells have its changes against the base. For a model without a base, the cells have its values."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from dataclasses import dataclass, replace

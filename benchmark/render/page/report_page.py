@@ -8,8 +8,6 @@ A "scene" shows one prompt in all models. The opening is a scene, and each row o
 linked instead of embedded, and those of the worst prompts also get an embedded "preview", a smaller copy.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path

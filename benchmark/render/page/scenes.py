@@ -9,8 +9,6 @@ A scene has one of two layouts. Clips of the motion suites stand side by side, o
 of the diversity suite, form a grid with a row for each model and a column for each seed, in which a collapse shows.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace

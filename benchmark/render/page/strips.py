@@ -8,8 +8,6 @@
 the clip cannot be read.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from functools import partial
 

@@ -8,8 +8,6 @@ The "opening" is the group of samples at the top of the page, right below the ve
 the table of all prompts further down, and are embedded only once.
 """
 
-from __future__ import annotations
-
 import math
 import os
 from collections.abc import Iterable, Mapping

@@ -3,8 +3,6 @@
 A count by itself is no alarm, because good models have artefacts too. Only a comparison with the base judges it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import compress

@@ -1,7 +1,5 @@
 """What a report knows about each of its results: a `Model`, or a `Student` if it was compared with the base."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 

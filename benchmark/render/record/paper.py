@@ -4,8 +4,6 @@ The paper has four metrics: optical flow, dynamic degree, DINOv3 similarity and 
 metric without a network may stand in for it. For example, OpenCV's DIS replaces the network RAFT for optical flow.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from ...features.weights import can_run, with_size

@@ -5,8 +5,6 @@ Ranked by motion: phased (96 %), trajectory (94 %), sgts (42 %, FAILED). The sam
 `against_undistilled` also compares each student with the undistilled teachers, which are the teacher at fewer steps.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import pairwise
 

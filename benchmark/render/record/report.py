@@ -4,8 +4,6 @@ A report has a base and any number of students. `pdmd compare` has one student, 
 single model is a base without students.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import chain

@@ -1,7 +1,5 @@
 """Describes one model's result without a base: its main metrics, what it lacks, and how it was made."""
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from itertools import chain
 

@@ -7,8 +7,6 @@ A metric has one `Change`, with a `Figure` for each basis, which is a way to mea
 basis. Optical flow has the mean and the typical prompt, and sharpness is also measured at equal contrast.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 
 from ...judging.change_records import Change, Figure, as_change

@@ -13,8 +13,6 @@ For example, the table of several students begins like this:
 Files get the whole table. For the screen there are shorter forms, of which it shows the widest that fits.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import IntEnum

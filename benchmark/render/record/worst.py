@@ -5,8 +5,6 @@ have it come first. If it is a metric, the prompts are ordered by their loss in 
 ordered by their loss in the metric that answers the suite's question.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from itertools import chain, compress

@@ -5,8 +5,6 @@ says that something was not judged. For example, if a student fails on sharpness
 blank clips are the cause.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import dataclass
 from enum import IntEnum, auto

@@ -9,8 +9,6 @@ motion. The cause is the check that keeps the student from passing: a gate on a 
 If both are about the same metric, the headline says it once.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from enum import Enum
 

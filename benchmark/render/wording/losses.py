@@ -4,8 +4,6 @@ A prompt's stored loss is the logarithm of a ratio for metrics such as optical f
 on another basis: on the mean flow, or on the sharpness at equal contrast. The losses are then converted to that basis.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import replace
 

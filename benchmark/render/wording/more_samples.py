@@ -6,8 +6,6 @@
 4. none, if nobody could afford enough.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from dataclasses import dataclass

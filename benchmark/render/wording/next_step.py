@@ -4,8 +4,6 @@ After a failure, it is about the most important cause, and usually says what to 
 an undecided verdict, it says what would decide it: something cheap, or else more samples (more_samples.py).
 """
 
-from __future__ import annotations
-
 from pdmd.errors import listed
 
 from ...artefacts.faults import DAMAGED, ENGINE_ADVICE, MISSING

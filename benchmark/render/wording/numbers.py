@@ -1,7 +1,5 @@
 """Formats the numbers, intervals and lists of a report."""
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 

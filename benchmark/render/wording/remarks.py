@@ -7,8 +7,6 @@
 The `cause` is the check that the headline is about. A check's `count` is a record such as "9 of 59 clips flicker".
 """
 
-from __future__ import annotations
-
 from pdmd.errors import listed
 
 from ...judging.checks import FAILED, UNDECIDED

@@ -7,8 +7,6 @@ student's training run is at hand, the function in REMEDIES advises on pdmd's se
 GENERAL_REMEDIES. docs/symptoms.md has further remedies, and the evidence for each.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, get_args

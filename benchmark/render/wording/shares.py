@@ -8,8 +8,6 @@ A `Change` may have several figures, such as the mean flow and the typical promp
 the figure `change.judged`, and `as_quoted` chooses it.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import dataclass, replace
 

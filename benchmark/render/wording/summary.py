@@ -3,8 +3,6 @@
 optical flow: 36 % less motion (34 to 38), more than the 20 % allowed: FAILED
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from ...judging.change_records import Change

@@ -8,8 +8,6 @@ To compare a name with a prompt or with another name, `compact` joins its words 
 TextIndex looks such keys up.
 """
 
-from __future__ import annotations
-
 import re
 import unicodedata
 from bisect import bisect_right

@@ -17,8 +17,6 @@ is 0 in the file's own name, 1 in its folder's name, and so on. Its `kind` is "t
 shows that, and otherwise empty.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterable, Sequence, Set, Sized

@@ -12,8 +12,6 @@ A name may call a number its seed, as cat_seed42.png does. Such "marked seeds" a
 one of the ignored columns may become the seed.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass

@@ -10,8 +10,6 @@ A pattern describes the end of a file's path. Letter case and the file's extensi
 the matches of a folder's files into the samples that the benchmark measures.
 """
 
-from __future__ import annotations
-
 import re
 from collections import Counter
 from collections.abc import Iterator, Sequence

@@ -31,8 +31,6 @@ There is one special case. If the names do nothing but count the files, and the 
 to 5 are skipped and the files are paired by their order.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Collection, Sequence, Set
 from dataclasses import dataclass, field

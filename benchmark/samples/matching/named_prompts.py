@@ -19,8 +19,6 @@ Names and prompts are compared by their "keys": `compact` joins their words with
 The list of prompts may also state the file that each prompt belongs to (`Prompt.file`), as a list of captions does.
 """
 
-from __future__ import annotations
-
 import unicodedata
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence, Set

@@ -15,8 +15,6 @@ if a manifest, the benchmark suite or the user's pattern of names (--names) stat
 with its prompt, its seed, and keys such as "aredfox" for the name without its seed.
 """
 
-from __future__ import annotations
-
 from collections import Counter
 from collections.abc import Mapping, Sequence, Set
 from dataclasses import dataclass, field, replace

@@ -18,8 +18,6 @@ The entry point, `match`, tries six ways in this order, and each gives a Match:
    one prompt, as cat_0 and cat_1 are.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections.abc import Iterator, Mapping, Sequence, Set

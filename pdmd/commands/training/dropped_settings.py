@@ -8,8 +8,6 @@ are the fewest that give the run's settings again, together with the teacher's r
 settings, `fake` is the critic and `fits` are its updates.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Collection, Mapping

@@ -1,7 +1,5 @@
 """The first lines of `pdmd train --dry-run`, which say what the estimate is for."""
 
-from __future__ import annotations
-
 from typing import TYPE_CHECKING
 
 from pdmd.config import Config

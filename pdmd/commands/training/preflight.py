@@ -9,8 +9,6 @@ user's own torch network. The setting `probe_every` is the number of steps betwe
 All ranks call these functions, and must reach `broadcast`, `any_rank` and `all_gather` in the same order.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping, Set
 from dataclasses import dataclass, replace
 from pathlib import Path

@@ -2,8 +2,6 @@
 row in the log, and the user's callback is called.
 """
 
-from __future__ import annotations
-
 import signal
 import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence

@@ -1,7 +1,5 @@
 """Checks the option --report-to, and says what resuming means for a run's trackers. pdmd/train/trackers.py sends."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 

@@ -4,8 +4,6 @@ A "recipe" is a TOML file of default settings. A "module" is a teacher that is t
 a FlowModel. A ModelSource says where a model is and how to load it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from functools import cached_property, partial

@@ -5,8 +5,6 @@
 - The command changes a learning rate (`announce_changes` too).
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from shlex import quote
 

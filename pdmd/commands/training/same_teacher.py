@@ -12,8 +12,6 @@ A student that learnt from two different teachers would be wrong without showing
 `job` is the command that resumes the run, and `task` holds the teacher and the prompts once they are loaded.
 """
 
-from __future__ import annotations
-
 from dataclasses import asdict, replace
 from typing import TYPE_CHECKING
 

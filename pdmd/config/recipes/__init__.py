@@ -9,8 +9,6 @@ micro_batch.py  how many images of a teacher like Stable Diffusion fit a GPU at 
 module.py       the settings that suit a user's own torch module
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ The recipe `stable-diffusion` sets `accumulate` from this number. It depends onl
 and not on the GPU, so that a run has the same settings on every machine.
 """
 
-from __future__ import annotations
-
 from pdmd.teachers.sources.model_source import ModelSource
 
 #: The pixels of a micro-batch: two images of SDXL, or eight of SD 1.5.

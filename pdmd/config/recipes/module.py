@@ -4,8 +4,6 @@ The user wraps such a module in a `FlowModel`, which states the `shape` of a sam
 model, and the noise schedule for a network that was trained as in DDPM.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from typing import Any

@@ -10,8 +10,6 @@ that, or whether the first command has only come again.
 rates and the numbers of critic updates, and `generator_steps` is the run's length in updates.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 from shlex import quote

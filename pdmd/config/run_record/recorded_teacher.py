@@ -8,8 +8,6 @@ records a new place, the old place goes into the list "earlier_places", newest f
 `teacher` and `teacher_lora`. Reading the run takes the first place that still has the teacher (`place_of_teacher`).
 """
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Iterable, Mapping, Sequence

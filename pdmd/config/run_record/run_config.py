@@ -15,8 +15,6 @@ anew.
 A teacher's "fine-tune" is the LoRA files that the setting `teacher_lora` merges into it.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import os
 from collections.abc import Mapping

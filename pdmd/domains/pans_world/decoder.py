@@ -7,8 +7,6 @@ Imperfect latents give imperfect pixels. A wide or faint spot blurs the frame, a
 unclear code mixes several scenes.
 """
 
-from __future__ import annotations
-
 import torch
 from torch import Tensor
 

@@ -4,8 +4,6 @@ A prompt names the scene, as in "a pan over dunes on a clear summer evening". It
 camera starts, but it never says how the camera moves.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping
 from itertools import chain, product

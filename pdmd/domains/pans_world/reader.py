@@ -7,8 +7,6 @@ The benchmark checks a toy model's clips against their prompts with this reading
 such as the land, the season, the camera's direction, and its heading: the quarter of the panorama in which it starts.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 from functools import cache
 

@@ -4,8 +4,6 @@ Each scene, a combination of land, sky, season and time of day, has one fixed pa
 clouds, and three ridges in front of it. All colours are RGB from 0 to 1.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from functools import cache
 

@@ -4,8 +4,6 @@
 text encoder: its condition has a 1 for each word of the prompt that states a factor, such as "dunes" or "night".
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from itertools import chain
 from pathlib import Path

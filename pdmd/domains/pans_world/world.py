@@ -5,8 +5,6 @@ where the camera points in that frame. The last row holds the scene, as a one-ho
 sky, season and time. The motion is independent of the scene.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import torch

@@ -8,8 +8,6 @@ streams. A command that raises an error or is stopped exits with these codes:
     130  Ctrl-C, SIGTERM or a closed terminal
 """
 
-from __future__ import annotations
-
 import errno
 import io
 import os

@@ -3,8 +3,6 @@
 Unlike `errors.warn_once`, the next command in the same process prints the line again. Only rank 0 prints.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager

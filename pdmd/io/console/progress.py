@@ -7,8 +7,6 @@
 A terminal shows live bars, which rich draws. A log file gets a plain line now and then instead.
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass

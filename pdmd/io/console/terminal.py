@@ -1,7 +1,5 @@
 """Prints the commands' messages and tables. Long lines wrap in a terminal, and stay whole in a pipe or a file."""
 
-from __future__ import annotations
-
 import os
 
 from rich.console import Console, RenderableType

@@ -6,8 +6,6 @@ Two differences are not hidden. Wan's UniPC scheduler has other noise levels bef
 pipeline has other noise levels before 0.39. pdmd's own Euler steps have the same noise levels in all versions.
 """
 
-from __future__ import annotations
-
 import io
 import logging
 from collections.abc import Iterator

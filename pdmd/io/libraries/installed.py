@@ -4,8 +4,6 @@ pdmd runs in the user's environment, so that command must not replace the user's
 "package" is a name for pip, such as pillow, and a "module" is a name to import, such as PIL.
 """
 
-from __future__ import annotations
-
 import shlex
 from collections.abc import Mapping
 from functools import cache

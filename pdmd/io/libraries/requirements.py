@@ -3,8 +3,6 @@
 A feature's code calls `require` when the feature is used, so an old library stops only the features that need it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 

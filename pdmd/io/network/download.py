@@ -5,8 +5,6 @@ Neither pooch nor torch.hub is used: pooch cannot check the short hashes in torc
 offline machine waiting. torch.hub has no timeout and no retry.
 """
 
-from __future__ import annotations
-
 import zipfile
 import zlib
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """Tells whether a downloaded file can be what its name says. A filter may answer with its own page and status 200."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

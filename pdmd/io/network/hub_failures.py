@@ -5,8 +5,6 @@ first looks for a fault in the user's own setup, such as a bad name or offline m
 reason comes from the hub's answer. Without an answer, the cause is a web filter, the disk or the network.
 """
 
-from __future__ import annotations
-
 import errno
 import re
 import traceback

@@ -1,7 +1,5 @@
 """Says what to check after a connection has failed, and keeps a proxy's password out of every message."""
 
-from __future__ import annotations
-
 import os
 import re
 from urllib.parse import unquote, urlsplit

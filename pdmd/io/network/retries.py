@@ -4,8 +4,6 @@ huggingface_hub repeats its own downloads. This is for the requests that no libr
 servers, and the search for the files of a mirror that does not list them.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Callable

@@ -4,8 +4,6 @@ Usually the folder is a data set with a caption beside each clip or image, such 
 hold text files alone: each is then one caption, or a list with one prompt per line.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from pathlib import Path
 

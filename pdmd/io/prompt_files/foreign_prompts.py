@@ -4,8 +4,6 @@ People bring prompts from Midjourney, Stable Diffusion web UI and other trainers
 (`a cat --ar 16:9`), notes (`Negative prompt: ...`), LoRA tags (`<lora:ink:0.8>`), or a file's name before the caption.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 

@@ -10,8 +10,6 @@ and not from that result, so it needs only the source.
 A `Row` is a prompt's place in its file and its cells, such as ("a.csv, line 2", {"text": "a cat", "image": "1.png"}).
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any

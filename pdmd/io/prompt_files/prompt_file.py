@@ -10,8 +10,6 @@ write around a prompt, such as `--ar 16:9`.
 Some small steps are public because pdmd/upgrade/prompts.py builds its readers from them.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence

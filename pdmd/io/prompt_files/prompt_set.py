@@ -4,8 +4,6 @@ Unlike in training, each prompt needs an id, which goes into the names of its sa
 of the prompts, so that pdmd can tell whether two results were measured on the same ones.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 from collections.abc import Mapping, Sequence

@@ -1,7 +1,5 @@
 """Describes a run's prompts before the user pays for the run, and warns if they are too short."""
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from statistics import median_high

@@ -4,8 +4,6 @@ A table needs a header with exactly one column for the prompt, under one of the 
 whose keys are the column names in lower case, with the prompt under "text".
 """
 
-from __future__ import annotations
-
 import csv
 import io
 import re

@@ -4,8 +4,6 @@ The first hook is needed only in a checkout of the repository, where it makes `i
 folder benchmark/. The second hook makes torchvision importable beside a CPU-only torch (see _torchvision.py).
 """
 
-from __future__ import annotations
-
 import sys
 from collections.abc import Sequence
 from importlib.machinery import ModuleSpec, PathFinder

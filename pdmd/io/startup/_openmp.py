@@ -11,8 +11,6 @@ config/linux/wait.h). That switch works at any time. So a background thread watc
 contended, it keeps an extra team of idle OpenMP threads alive.
 """
 
-from __future__ import annotations
-
 import ctypes
 import os
 import sys

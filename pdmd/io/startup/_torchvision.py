@@ -5,8 +5,6 @@ The package index has torchvision for CUDA only. Beside a CPU-only torch its com
 call these operators, so it is enough to declare their schemas.
 """
 
-from __future__ import annotations
-
 import contextlib
 import importlib.util
 import sys

@@ -10,8 +10,6 @@ repository often has a clashing import in a function that pdmd never calls, such
 logged.
 """
 
-from __future__ import annotations
-
 import ast
 import filecmp
 import sys

@@ -8,8 +8,6 @@ using a `UserFile`, which records the modules that a file needs.
 This executes arbitrary code. The name must therefore come from the user, and never from a model's files.
 """
 
-from __future__ import annotations
-
 import re
 import sys
 import traceback

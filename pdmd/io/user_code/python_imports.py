@@ -8,8 +8,6 @@ installed, so it belongs neither to the standard library nor to site-packages.
 The functions from `syntax_tree` on work within one file, and find the statements that a given function needs.
 """
 
-from __future__ import annotations
-
 import ast
 import json
 import os

@@ -15,8 +15,6 @@ little keeps all motion. The table of methods in the project's README comes from
 `measured_values` and `motion_and_blur` read saved measurements, and first train and measure a model that has none.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path

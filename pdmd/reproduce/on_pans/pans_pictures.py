@@ -5,8 +5,6 @@ holds two arrays, with a value for each training seed. `motion` is the camera's 
 `blur` is the frames' distance from perfect frames. A good student keeps the motion, and has little blur.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 

@@ -8,8 +8,6 @@ A "row" is a distillation method with its settings, and a `Trial` is one student
 stochastic gradient truncation, the main rival of Phased DMD.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from itertools import product

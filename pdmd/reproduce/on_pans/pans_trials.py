@@ -14,8 +14,6 @@ measurements, and several processes can share the work. A line is only reused wh
 the same.
 """
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace

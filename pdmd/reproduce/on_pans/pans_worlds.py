@@ -5,8 +5,6 @@ network, top speed, CFG scale or kind of prompts, and `teacher_of` returns its t
 conditions a distillation method loses motion.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass, replace
 from functools import cache
 from itertools import product

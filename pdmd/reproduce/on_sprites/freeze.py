@@ -12,8 +12,6 @@ as the shapes' colour and count, and the shapes' positions. This file only compa
 - Detail: a clip's distance from a clean render of what was read in it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 
 import pandas as pd

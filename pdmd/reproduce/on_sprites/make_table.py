@@ -9,8 +9,6 @@ should beat the method `sgts` in the part's metrics. The command takes two steps
 2. `make` reads the saved results, tests the claims, and writes the page with a picture of some samples.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Mapping, Sequence
 from itertools import chain

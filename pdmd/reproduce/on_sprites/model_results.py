@@ -11,8 +11,6 @@ One experiment, `freeze`, compares single clips. Its lines also hold "readings":
 were recognised in each clip.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import json
 from collections.abc import Mapping, Sequence

@@ -7,8 +7,6 @@ these readings between two students that share their first expert, the network f
 The readings are saved with each model's result, so the table can be redrawn without the clips and without the students.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Mapping
 from dataclasses import dataclass

@@ -8,8 +8,6 @@ Each row of each replicate is saved as a line in OUT/results/three-methods.jsonl
 missing rows, on any machine. The protocols in reports/paper fixed the numbers below in advance.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cache

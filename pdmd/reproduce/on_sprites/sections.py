@@ -17,8 +17,6 @@ All models are of the toy world `sprites`, whose clips show moving shapes. "Fide
 is the true optical flow of the shapes. That flow is missing if a clip is not "legible", so that no shape is found.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace

@@ -8,8 +8,6 @@ models. A "replicate" repeats all rows with its own training seed and sampling n
 "Fidelity" is prompt accuracy. Start at `make`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from itertools import product

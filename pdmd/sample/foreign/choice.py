@@ -11,8 +11,6 @@ such as "default". A `PublicStudent` is a few-step model by others that pdmd rec
 timesteps or sigmas that the settings list one by one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from typing import Any
 

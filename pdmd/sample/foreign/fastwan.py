@@ -4,8 +4,6 @@ Each step predicts the clean latents x0, and then adds fresh noise to reach the 
 sampler, so pdmd uses the scheduler and the pipeline below when it recognises a FastWan model.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import torch

@@ -5,8 +5,6 @@ This serves whatever pdmd cannot load itself, such as caching, quantisation, and
 Both return a `FunctionModel`, whose `generate` returns pixels as any other model's does.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Callable, Sequence
 from contextlib import chdir, nullcontext

@@ -10,8 +10,6 @@ sampling in three steps from this file:
 If the GPU later runs out of memory during sampling, `save_memory` makes room for another try.
 """
 
-from __future__ import annotations
-
 from importlib import import_module
 from pathlib import Path
 from typing import Any

@@ -7,8 +7,6 @@ A pipeline may accept a setting and then ignore it. So `differences` compares th
 returns messages such as "states 4 steps, but its pipeline takes only 3".
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
 from functools import wraps

@@ -4,8 +4,6 @@ A modular pipeline is assembled from blocks of code. Its index file lists its pa
 may lie in the folders of other models.
 """
 
-from __future__ import annotations
-
 import inspect
 from pathlib import Path
 from typing import Any

@@ -12,8 +12,6 @@ AS_PIXELS    pixel by pixel, before the latents are packed
 keeps its own noise if it is for image-to-video or img2img, or if it has the setting "noise": "pipeline".
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any

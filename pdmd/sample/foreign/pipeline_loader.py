@@ -7,8 +7,6 @@ model's "identity": the checksums and options by which the benchmark decides whe
 "Levels" are timesteps or sigmas that the settings list one by one.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path

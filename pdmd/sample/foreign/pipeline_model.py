@@ -7,8 +7,6 @@ of that call, and seeds it. It also watches the call, to count and time the netw
 that the pipeline has ignored. If the pipeline also makes audio, that is neither saved nor measured.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager

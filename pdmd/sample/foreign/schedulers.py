@@ -7,8 +7,6 @@
    Otherwise the scheduler is changed, so that its `set_timesteps` always uses them.
 """
 
-from __future__ import annotations
-
 import copy
 from collections.abc import Callable, Mapping, Sequence
 from functools import wraps

@@ -1,7 +1,5 @@
 """Refuses a setting that a diffusers pipeline would not use. `resolve` calls this, before any weights are loaded."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from pdmd.errors import OptionError, UserError

@@ -8,8 +8,6 @@ Reading has two steps. First, each key is split into a layer and a "role", which
 layer are multiplied out, and scaled. `scale_of` decides where that scale comes from.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import re

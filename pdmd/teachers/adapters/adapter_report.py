@@ -9,8 +9,6 @@ Further lines say that the file changes nothing, or that layers are left out. On
 prints the same lines. A tensor's "role" says what it is to its layer, such as "lora_A" or "alpha".
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import Any

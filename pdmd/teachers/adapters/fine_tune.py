@@ -14,8 +14,6 @@ merge_into_teacher  for files that make the teacher what it is, as with the sett
 add_loras           for files that go on top of a finished student when it is sampled, or on top of its teacher
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext
 from copy import deepcopy

@@ -5,8 +5,6 @@ original code, and kohya's scripts write underscores for dots. A layer of the or
 in diffusers: the rows of one fused `qkv` go to `to_q`, `to_k` and `to_v`. A layer's "rows" are its output channels.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Iterator, Mapping
 from itertools import product

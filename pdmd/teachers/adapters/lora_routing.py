@@ -9,8 +9,6 @@ pipeline that is sampled, and for its students, whose experts each descend from 
 A file's name never changes where it goes. But a file that would go against its name or its header is refused.
 """
 
-from __future__ import annotations
-
 import re
 import shlex
 from collections import Counter

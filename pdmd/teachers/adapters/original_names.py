@@ -4,8 +4,6 @@ Many LoRA files use these names instead of diffusers'. layer_names.py usually as
 layer's name, but the converters for these networks cannot translate a single layer. So their names are listed here.
 """
 
-from __future__ import annotations
-
 import re
 from typing import Any
 

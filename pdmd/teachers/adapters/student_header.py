@@ -6,8 +6,6 @@ which steps it takes, and which transformer of the base model it belongs to. `by
 these two.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path

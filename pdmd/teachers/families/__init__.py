@@ -1,7 +1,5 @@
 """The model families, each of which makes one kind of model work as a `Teacher`. README.md is the map."""
 
-from __future__ import annotations
-
 from collections import UserDict
 from collections.abc import MutableMapping
 from pkgutil import resolve_name

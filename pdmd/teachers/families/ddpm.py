@@ -8,8 +8,6 @@ to a velocity. There are no prompts and no autoencoder, and a student is a full 
 which runs and results record to recognise the model later. A "grid" is the list of a sampler's noise levels.
 """
 
-from __future__ import annotations
-
 import copy
 from collections.abc import Mapping, Sequence
 from functools import cached_property

@@ -5,8 +5,6 @@ same sample in other units: the noise level is t = sigma / (alpha + sigma), and 
 radius(t)^2 = (1 - t)^2 + t^2. An Euler step of the flow is then a step of DDIM (arXiv 2010.02502).
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any

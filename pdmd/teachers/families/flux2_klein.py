@@ -7,8 +7,6 @@ calls its transformer, and `denormalised` prepares latents for its autoencoder. 
 Unlike in the other families, the time shift depends on the number of steps as well as on the size of the image.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from dataclasses import replace

@@ -4,8 +4,6 @@ A sample is a single frame, the time shift may depend on the size of the image, 
 patches of 2 x 2.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from pathlib import Path

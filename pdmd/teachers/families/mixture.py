@@ -9,7 +9,7 @@ has regressed on the exact velocity.
 The flow is x_t = alpha_t x0 + t eps, with alpha_t = 1 - t.
 """
 
-from __future__ import annotations
+from __future__ import annotations  # or inspect.signature would fail on the types that are imported late
 
 import copy
 import functools

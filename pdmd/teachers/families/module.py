@@ -12,8 +12,6 @@ A `Caller` calls the network, and converts its output to a velocity. It has a `s
 on DDPM's timesteps. `experts[0]` is the teacher's frozen copy of the network, and `network` makes the trainable copies.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Sequence
 from dataclasses import dataclass, replace

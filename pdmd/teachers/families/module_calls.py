@@ -5,8 +5,6 @@ and returns the velocity, so there is nothing to convert. If the FlowModel has `
 DDPM, and both its inputs and its output are converted with a `Schedule`.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from itertools import pairwise
 from typing import Any

@@ -13,8 +13,6 @@ A trained velocity is a conditional mean, which gives two tests:
 An untrained network fails both tests too, so the result is only a warning.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace

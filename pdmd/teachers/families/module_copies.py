@@ -5,8 +5,6 @@ example if its `forward` uses a global variable in place of `self`. Training wou
 `check_gradient` finds out where the gradients of one backward pass arrive.
 """
 
-from __future__ import annotations
-
 import copy
 from collections.abc import Callable
 from types import MethodType

@@ -8,8 +8,6 @@ random projections of each result. The distance between two fingerprints is roug
 so rounding can be told from a real change.
 """
 
-from __future__ import annotations
-
 import hashlib
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass

@@ -14,8 +14,6 @@ is the list of a student's noise levels. `Rows` is one prompt's embedding, as a 
 of embeddings. pdmd.json is the file of a model's settings.
 """
 
-from __future__ import annotations
-
 import copy
 import math
 from abc import abstractmethod

@@ -7,8 +7,6 @@ Qwen-Image's guidance differs from the usual formula: the guided velocity is res
 prediction.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 from typing import Any
 

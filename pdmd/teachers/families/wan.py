@@ -8,8 +8,6 @@ list of its noise levels.
 The built-in teacher `sprites` is a tiny Wan pipeline, and runs through this code too.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from dataclasses import replace

@@ -5,8 +5,6 @@ frame. Wan2.1's image-to-video models also need an image encoder, so they run th
 instead.
 """
 
-from __future__ import annotations
-
 import hashlib
 import math
 from collections.abc import Callable, Iterator, Sequence

@@ -4,8 +4,6 @@ Z-Image's time runs from noise at 0 to the image at 1, which is the reverse of p
 1 - t, and the sign of its velocity is flipped.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 from torch import Tensor, nn

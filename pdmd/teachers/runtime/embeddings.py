@@ -5,8 +5,6 @@ encode. Training fills the cache beforehand with `Embeddings.add`, and reads eac
 is a component of a diffusers pipeline, such as "text_encoder" or "vae".
 """
 
-from __future__ import annotations
-
 import gc
 import hashlib
 import json

@@ -10,8 +10,6 @@ only once (reports/lora). An output far below the layer's bias is still partly l
 An adapter that is merged into the weights can be rounded away too. `is_rounded_away` detects that.
 """
 
-from __future__ import annotations
-
 from typing import Any
 
 import torch

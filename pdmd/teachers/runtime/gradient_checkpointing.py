@@ -5,8 +5,6 @@ transformer, and an adapter is active only during its forward pass (lora.py). A 
 adapter it ran with.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from inspect import signature

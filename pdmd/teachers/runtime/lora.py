@@ -8,8 +8,6 @@ The second half of the file merges LoRAs into weights, both a trained adapter an
 holds what such files change.
 """
 
-from __future__ import annotations
-
 import copy
 import hashlib
 import math

@@ -8,8 +8,6 @@ A quantised file may store a weight together with a scale, and the true weight i
 these scales, so they are applied here.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Callable, Collection, Mapping, Sequence
 from pathlib import Path

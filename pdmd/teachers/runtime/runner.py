@@ -9,8 +9,6 @@ on the CPU. `hold` fetches a waiting network for one call. A network that is sha
 Until it is sharded, such a network waits on the CPU too, since a single GPU may be too small for the whole of it.
 """
 
-from __future__ import annotations
-
 import warnings
 from abc import abstractmethod
 from collections.abc import Callable, Iterable, Iterator, Sequence

@@ -4,8 +4,6 @@ They are toy models: two tiny diffusers pipelines (SHIPPED), a Gaussian mixture,
 `is_built_in` tells such a name from a user's folder that happens to have the same name.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from pdmd.io.network.hub import INDEX, MODULAR_INDEX

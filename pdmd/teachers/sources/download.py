@@ -12,8 +12,6 @@ A `PipelineFolder` describes the model's folder: `names` are its files, `index` 
 the components that this index names, such as "vae". A "student" is a few-step model that pdmd has trained.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Collection
 from functools import partial

@@ -4,8 +4,6 @@
 network. A "part" is a component that model_index.json names, such as "vae".
 """
 
-from __future__ import annotations
-
 import os
 import re
 from collections.abc import Collection, Sequence

@@ -4,8 +4,6 @@ The names of the tensors show whether the weights are quantised to eight bits, s
 tensor, its scale. The metadata may say how a Stable Diffusion model or its LoRA was trained.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass

@@ -5,8 +5,6 @@ image, and whether it makes clips. pdmd needs to know that before any weights ar
 default settings of training.
 """
 
-from __future__ import annotations
-
 import inspect
 import re
 from collections.abc import Mapping

@@ -3,8 +3,6 @@
 A student inherits its teacher's licence, so the result goes into the student's model card.
 """
 
-from __future__ import annotations
-
 import re
 from contextlib import suppress
 from dataclasses import dataclass

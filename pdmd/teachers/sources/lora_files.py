@@ -8,8 +8,6 @@
 No tensors are read here. ../adapters/ merges the file into a model.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass

@@ -10,8 +10,6 @@ pdmd.json (`SettingsFile`) is optional, and users write it too. It overrides the
     {"steps": 20, "guidance": 4.5, "height": 512}
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Sequence

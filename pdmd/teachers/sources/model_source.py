@@ -20,8 +20,6 @@ The file has four parts: `find_model` and the other functions that resolve a nam
 and the other kinds of names.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Callable, Mapping
 from contextlib import suppress

@@ -6,8 +6,6 @@ work when the run is resumed or the student is loaded: from another directory, o
 An export gets published, so it has only its teacher's name and checksum. pdmd's cache remembers where that teacher is.
 """
 
-from __future__ import annotations
-
 import os
 from collections.abc import Mapping
 from contextlib import suppress

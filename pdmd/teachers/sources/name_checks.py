@@ -7,8 +7,6 @@ teachers that come with pdmd, such as "sprites", and PUBLISHED has short names f
 `check_name` accepts these. `check_sampled` adapts that check to sampling, and `check_planned` to a dry run.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from pdmd.errors import UserError, nearest

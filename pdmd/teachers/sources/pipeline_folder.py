@@ -10,8 +10,6 @@ The folder may hold a student with several "experts", networks that each take so
 record the checksums, to notice later if their teacher has changed.
 """
 
-from __future__ import annotations
-
 import hashlib
 import re
 from collections.abc import Iterable, Mapping, Sequence

@@ -5,8 +5,6 @@ The files of such a model or LoRA usually do not say how many steps it needs. So
 {"steps": 1, "guidance": 0.0}. The table is PUBLIC_STUDENTS, and `recognise_public_student` looks a model up in it.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace

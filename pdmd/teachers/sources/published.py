@@ -7,8 +7,6 @@ that architecture.
 docs/models.md gives the sources of the settings, and says where pdmd differs.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import Any

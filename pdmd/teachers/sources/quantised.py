@@ -4,8 +4,6 @@ A quantised weight is stored with a second tensor, its scale, by which it must b
 for the whole matrix, for each row, or for each block.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from pathlib import Path

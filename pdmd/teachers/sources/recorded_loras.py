@@ -13,8 +13,6 @@ A run's config.json and a student's student.json both have the teacher's "identi
     {"strength": 1.0, "files": {"ink.safetensors": SHA256}, "header_alphas": {SHA256: 16.0}}
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import Enum, auto

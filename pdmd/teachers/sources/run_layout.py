@@ -10,8 +10,6 @@ Users may name a run's folder wherever a model is expected, so these paths must 
 A diffusers model may have a config.json too, so that file alone does not make a folder a run.
 """
 
-from __future__ import annotations
-
 import os
 import re
 from pathlib import Path

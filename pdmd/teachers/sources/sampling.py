@@ -8,8 +8,6 @@
 The end of the file converts the command line's options for sizes and timesteps.
 """
 
-from __future__ import annotations
-
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, fields, replace
 from enum import StrEnum

@@ -12,8 +12,6 @@ diffusers misses:
    - a .yaml of the same name beside the file, in the format of Stable Diffusion's original code.
 """
 
-from __future__ import annotations
-
 import json
 import math
 import re

@@ -4,8 +4,6 @@ The model is published with a text-to-video pipeline, and the same parts work in
 FROM_IMAGE chooses that pipeline for the published model, and `"image": true` in a pdmd.json does so for any copy.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any

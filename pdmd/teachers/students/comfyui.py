@@ -12,8 +12,6 @@ The argument `teacher` is the base. `teacher.comfyui` names its files and nodes 
 that it starts from an image, and `teacher.merged` has the changes of any LoRA that the user had merged into it.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from typing import Any
 

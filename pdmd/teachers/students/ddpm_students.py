@@ -8,8 +8,6 @@ levels. So `retime` rewrites the first layer of the saved U-Net's time embedding
 those of the training.
 """
 
-from __future__ import annotations
-
 import copy
 import json
 from collections.abc import Sequence

@@ -5,8 +5,6 @@ in their fields. "Experts" are the student's networks, and the "stock pipeline" 
 student's "base" is the model that it was distilled from, which the argument `teacher` describes.
 """
 
-from __future__ import annotations
-
 import json
 import re
 from collections.abc import Mapping, Sequence

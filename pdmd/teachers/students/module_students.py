@@ -8,8 +8,6 @@ pdmd calls the three main functions through FAMILY, at the end of the file. A `M
 and its "identity" is a dict with the checksum of its weights and its settings.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Sequence
 from dataclasses import asdict

@@ -14,8 +14,6 @@ The argument `teacher` is the base model. `teacher.experts` are its transformers
 the changes of its own LoRA. `student.experts` has the index of the expert for each step, such as [0, 0, 1, 1].
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Sequence
 from typing import Any

@@ -9,8 +9,6 @@ and dense differences. These are added to a full copy's weights, or copied into 
 ValueError if the weights do not fit.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from pathlib import Path
 

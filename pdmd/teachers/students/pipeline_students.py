@@ -12,8 +12,6 @@ A `FineTune` holds what LoRAs change in one network: low-rank `factors`, `dense`
 `encoders`. At the end of the file, `attach` loads a student's LoRA files as adapters on their base.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

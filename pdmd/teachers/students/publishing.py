@@ -1,7 +1,5 @@
 """Keeps the user's paths and tokens out of a student's files, because students get published."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from pathlib import Path

@@ -9,8 +9,6 @@ A run may train on several sizes, and a video model also on single frames ("stil
 number of frames and the index of a size. Each step trains on one bucket, and each bucket has its prompts and its pool.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass

@@ -4,8 +4,6 @@ Every prompt is encoded and cached before the first update, which takes hundreds
 default, `prompt_count` is therefore no more than the run can draw (see `make_config`).
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 import torch

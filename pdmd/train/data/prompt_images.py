@@ -7,8 +7,6 @@ Some teachers take images as well as a prompt (`teacher.first_frames`): the firs
 A run calls `images_for` to get each prompt's images, and `in_shape_of_images` to choose its samples' aspect ratio.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path

@@ -9,8 +9,6 @@ is a "stock" teacher, and trains at one size. A teacher's folder may have a pdmd
 "call" holds arguments for the pipeline.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from bisect import bisect

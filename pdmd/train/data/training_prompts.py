@@ -8,8 +8,6 @@ A teacher's "domain" says what its prompts are about: "open" for any text, or th
 A run records the checksum of its prompts, and must resume with the same prompts.
 """
 
-from __future__ import annotations
-
 import contextlib
 import hashlib
 from collections.abc import Iterable, Sequence

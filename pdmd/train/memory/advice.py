@@ -8,8 +8,6 @@ if even a lower bound does not fit. Two further functions, `fits_all_experts` an
 spare memory can buy speed. An "expert" is one of a teacher's networks, if it has several for different noise levels.
 """
 
-from __future__ import annotations
-
 import math
 import os
 from dataclasses import replace

@@ -11,8 +11,6 @@ Start at `count`. It runs the three parts of a sample: encoding the prompt, one 
 method for each part. The classes below `count` are the machinery that intercepts torch.
 """
 
-from __future__ import annotations
-
 import math
 import weakref
 from collections.abc import Callable, Iterator

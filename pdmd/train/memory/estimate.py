@@ -13,8 +13,6 @@ the teacher's experts, so the teacher has `len(size.bounds) + 1` experts.
 A bare factor of 4 is usually the bytes of a float32, and a factor of 2 those of a bfloat16.
 """
 
-from __future__ import annotations
-
 import dataclasses
 import math
 import re

@@ -5,8 +5,6 @@ calls the estimates, and loads nothing. `size` has the teacher's counts of param
 `fake` is the critic, and `context` is the number of processes that split one sample's tokens among them.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Any

@@ -6,8 +6,6 @@ A small model, such as `sprites`, gets a few lines instead, because no such esti
 its counts of parameters, activations and FLOPs, so no GPU and no weights are needed.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping
 from dataclasses import replace

@@ -4,8 +4,6 @@ A run is checked against these figures before it starts. "Room" is the memory or
 bytes. To plan for other machines, the file also reads gpus.toml, a table of common GPUs.
 """
 
-from __future__ import annotations
-
 import math
 import re
 import shutil

@@ -8,8 +8,6 @@ phases into "stages", which are trained one after another. A later phase may sta
 of the earlier phases' outputs. A "warm start" first trains the student by regression on the teacher, without a critic.
 """
 
-from __future__ import annotations
-
 import math
 from dataclasses import astuple, dataclass
 

@@ -1,7 +1,5 @@
 """Estimates how long sampling takes, before it starts."""
 
-from __future__ import annotations
-
 from typing import Any
 
 from pdmd.errors import visible, warn

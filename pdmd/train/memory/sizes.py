@@ -11,8 +11,6 @@ A "family" is the class that adapts one kind of pipeline to pdmd. A "stock" teac
 diffusers' own pipeline. An "expert" is one of a teacher's denoisers, if it has several for different noise levels.
 """
 
-from __future__ import annotations
-
 import math
 import re
 from collections.abc import Callable, Mapping, Sequence

@@ -4,8 +4,6 @@ Such a network is small, so pdmd builds it without its trained weights and times
 `requirements` scales these measurements up to the whole run, and `dry_run` puts the result into words.
 """
 
-from __future__ import annotations
-
 import math
 import time
 from collections.abc import Callable

@@ -10,8 +10,6 @@ checks its settings for speed and memory in that way too, in `check_compute_befo
              is run through diffusers' own call, and `teacher.proof` then says that both were found to agree
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable
 from dataclasses import replace
 from pathlib import Path

@@ -11,8 +11,6 @@ chooses the setting `boundary`, the number of steps that the student's first net
 In a `plan`, `grid` has the steps' noise levels, and `experts` has the student's network for each step.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace

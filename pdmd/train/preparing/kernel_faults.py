@@ -4,8 +4,6 @@ Timing a block would not reveal these faults. So the tuner does not choose such 
 the user has chosen it.
 """
 
-from __future__ import annotations
-
 from dataclasses import dataclass
 
 import torch

@@ -1,7 +1,5 @@
 """Refuses a new run that would not distil what the LoRAs in `teacher_lora` are meant to add to its teacher."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path

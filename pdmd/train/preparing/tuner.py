@@ -5,8 +5,6 @@ each backend, compiled and not. A variant counts only if its output and its grad
 the teacher's settings before tuning.
 """
 
-from __future__ import annotations
-
 import copy
 import re
 import time

@@ -18,8 +18,6 @@ Start with `save` and `load`. A "trainee" is a network in training with its opti
 from which a later phase starts. The "spare" checkpoint is one that a run writes before risky work, into a subfolder.
 """
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

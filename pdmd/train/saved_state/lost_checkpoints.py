@@ -5,8 +5,6 @@ The run still starts, since job scripts pass --resume every time. It goes back t
 the beginning, and would drop the log, the best students and the snapshots of later steps.
 """
 
-from __future__ import annotations
-
 from pathlib import Path
 
 from pdmd.io.files import write_bytes

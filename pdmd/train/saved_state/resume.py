@@ -3,8 +3,6 @@
 A resumed run may change where its files are, how it is computed, its learning rates and its length.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path

@@ -10,8 +10,6 @@ A student can get worse as it trains, and the newest checkpoints hardly differ. 
 students of a few earlier checkpoints, without the critic and the optimisers.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Mapping, Sequence
 

@@ -13,8 +13,6 @@ The training loop makes each update inside `Saver.watching`, and calls `Saver.sa
 `trainer.done` is the number of finished updates. A "timed" checkpoint is one that the loop writes every half hour.
 """
 
-from __future__ import annotations
-
 import shutil
 import time
 from collections.abc import Iterator

@@ -4,8 +4,6 @@ For Wan with a few-step LoRA, the base is Wan without the LoRA. For a folder tha
 another model and changes its settings, the base is that other model.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 from pdmd.teachers.sources.kinds import LENGTH_ARGUMENTS

@@ -7,8 +7,6 @@ A checkpoint has weights but no architecture, so the run's teacher is loaded to 
 called "experts". `content` is the run's parsed config.json, whose key "made_of" describes the teacher as it was then.
 """
 
-from __future__ import annotations
-
 import gc
 from collections.abc import Mapping
 from dataclasses import replace

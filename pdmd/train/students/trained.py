@@ -11,8 +11,6 @@ moved since training. A student records the checksum of its teacher's weights, b
 A ModelSource says where a model is and how to load it. Its field `student` is set if pdmd has trained the model.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from pathlib import Path

@@ -9,8 +9,6 @@ student. In both cases the user can name the teacher's new place with --teacher.
 weights.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from typing import Any, NamedTuple

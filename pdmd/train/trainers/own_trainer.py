@@ -5,8 +5,6 @@ a resumed run can be checked against them. pdmd never loads the class from that 
 be able to run code. To resume, the user names the class again.
 """
 
-from __future__ import annotations
-
 import inspect
 import traceback
 from collections.abc import Iterator

@@ -9,8 +9,6 @@ forward pass stays the same, and afterwards the rounded weights follow the float
 For LoRA adapters, see teachers/runtime/fused_lora.py.
 """
 
-from __future__ import annotations
-
 import math
 
 import torch

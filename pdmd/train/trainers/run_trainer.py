@@ -12,8 +12,6 @@ The student's networks, one for each phase, are called experts too (`self.expert
 optimiser. `task` holds the run's settings (`config`), its teacher and its batches. In names, "fake" is the critic.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import partial

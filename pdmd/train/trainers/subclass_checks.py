@@ -5,8 +5,6 @@ subclass's, and the Trainer's arguments come from the run's settings. So a subcl
 may not work in a run. Each check raises UserError with advice.
 """
 
-from __future__ import annotations
-
 from collections.abc import Mapping, Sequence
 from dataclasses import fields
 from numbers import Real

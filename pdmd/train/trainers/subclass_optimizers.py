@@ -5,8 +5,6 @@ its weights, so `watch_optimizer` refuses one with which that would fail. A sche
 settings, such as its learning rate. `group_changes` finds these changes, so that a checkpoint can store them.
 """
 
-from __future__ import annotations
-
 import copy
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager

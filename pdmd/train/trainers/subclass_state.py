@@ -18,8 +18,6 @@ A "late schedule" is a scheduler that the subclass makes in its first update. It
 resuming, so the saved settings have to be restored later than usual. That rare case has its own section.
 """
 
-from __future__ import annotations
-
 import io
 import math
 import pickle

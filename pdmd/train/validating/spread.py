@@ -4,8 +4,6 @@ The spread is the standard deviation of the samples of one prompt, so a student 
 validation during a run needs pixels, so this comparison at the end of the run takes its place.
 """
 
-from __future__ import annotations
-
 from dataclasses import replace
 from functools import partial
 

@@ -8,8 +8,6 @@ The teacher's metrics on the same prompts are the "reference", and a student's "
 the reference. In the settings and in the log, "probe" means validation, and "fake" means the critic.
 """
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Callable
 from functools import partial

@@ -5,8 +5,6 @@ are the "reference": a student is judged by the ratio of each metric to the teac
 student's metrics under `probe/`, and the teacher's under `teacher/`.
 """
 
-from __future__ import annotations
-
 import math
 from collections import deque
 from collections.abc import Callable, Mapping

@@ -10,8 +10,6 @@ Validation can take long, so it often checks for signals with `split.before_part
 All ranks must check equally often.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """Visible artefacts are detected, named, and judged by an exact test."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Callable
 from dataclasses import replace

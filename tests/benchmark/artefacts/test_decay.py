@@ -1,7 +1,5 @@
 """A base that decays a little does not excuse a student that decays much more."""
 
-from __future__ import annotations
-
 import cv2
 import numpy as np
 import pytest

@@ -1,7 +1,5 @@
 """Noise is found at any grain, and textures that resemble it are not, as long as their partners resemble it too."""
 
-from __future__ import annotations
-
 import cv2
 import numpy as np
 import pytest

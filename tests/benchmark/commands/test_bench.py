@@ -1,7 +1,5 @@
 """What `pdmd bench` answers: how much faster a student is than its own teacher, and what it keeps."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -1,7 +1,5 @@
 """The rows that `pdmd bench` adds: undistilled baselines, sweeps, and the teacher as the base of a rival."""
 
-from __future__ import annotations
-
 import re
 
 import numpy as np

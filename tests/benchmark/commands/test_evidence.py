@@ -1,7 +1,5 @@
 """Single cases of the rule that a pass is about the model as it is now. test_green_jobs.py tests the whole kind."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import sys

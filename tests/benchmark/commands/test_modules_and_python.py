@@ -1,7 +1,5 @@
 """`pdmd bench` takes the student of a user's module, and `pdmd.bench` takes whatever the command takes."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

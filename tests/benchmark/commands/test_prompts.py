@@ -1,7 +1,5 @@
 """`pdmd prompts`, and the examples in docs/evaluate.md that turn its file into a folder of clips."""
 
-from __future__ import annotations
-
 import csv
 from importlib.resources import files
 

@@ -1,7 +1,5 @@
 """A benchmark is repeated after something has changed: the engine behind a function, or the files of a student."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from functools import partial

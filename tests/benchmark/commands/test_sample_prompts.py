@@ -1,7 +1,5 @@
 """`pdmd sample --prompts` writes a folder as the benchmark does, continues it, and touches nothing else."""
 
-from __future__ import annotations
-
 import json
 import re
 from pathlib import Path

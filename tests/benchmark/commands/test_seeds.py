@@ -1,7 +1,5 @@
 """`pdmd bench --seeds` adds samples, and never makes an existing sample again."""
 
-from __future__ import annotations
-
 import shlex
 from itertools import chain
 

@@ -1,7 +1,5 @@
 """torchrun shares a suite out over processes; the result is that of one process."""
 
-from __future__ import annotations
-
 import json
 import os
 import subprocess

@@ -1,7 +1,5 @@
 """The action for pull requests: its steps run with GitHub's files and variables, and a local server as its API."""
 
-from __future__ import annotations
-
 import importlib.util
 import json
 import re

@@ -1,7 +1,5 @@
 """Two results on disk to a verdict: what is refused, what fails a gate, what people and CI get to read."""
 
-from __future__ import annotations
-
 import json
 import re
 import xml.etree.ElementTree as ET

@@ -1,7 +1,5 @@
 """`pdmd compare` on folders of videos and images, and the benchmark's functions in Python."""
 
-from __future__ import annotations
-
 import json
 import os
 import shlex

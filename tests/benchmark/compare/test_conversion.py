@@ -1,7 +1,5 @@
 """The remedy for other sizes and frame rates works the first time, and does not fail a sound student."""
 
-from __future__ import annotations
-
 import re
 import shutil
 import subprocess

@@ -1,7 +1,5 @@
 """A student of another size than its base is compared at the smaller size."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """DINOv2 and DINOv3 against transformers' own networks, in every format of weights."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 import torch

@@ -1,7 +1,5 @@
 """LPIPS: what it refuses, and its label. metrics/test_references.py has its values."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import lpips

@@ -1,7 +1,5 @@
 """MUSIQ: exact cases of its patches, of its preprocessing, and of the mean over frames."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 import torch

@@ -1,7 +1,5 @@
 """Each optional network fails at each stage. The benchmark names it and the cause, and finishes the other metrics."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

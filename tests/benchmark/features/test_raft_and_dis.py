@@ -1,7 +1,5 @@
 """RAFT: its label and its use of a GPU; metrics/test_references.py has its values. DIS: the truth on renders."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import cv2

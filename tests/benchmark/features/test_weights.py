@@ -1,7 +1,5 @@
 """Where weights are found, and that a damaged file of the hub's cache is noticed."""
 
-from __future__ import annotations
-
 import dataclasses
 import json
 import pickle

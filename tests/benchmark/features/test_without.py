@@ -1,7 +1,5 @@
 """--without keeps a network from being downloaded or run, and waives its gates unless they are required."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import pytest

@@ -1,7 +1,5 @@
 """A gate that somebody asked for is judged on comparable values, or the job is not green."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from pathlib import Path

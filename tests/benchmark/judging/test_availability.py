@@ -1,7 +1,5 @@
 """Gates, caveats and tables read one record of whether a metric can be judged, so that they cannot disagree."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

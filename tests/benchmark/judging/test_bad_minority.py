@@ -1,7 +1,5 @@
 """A student does not pass if a good part of its clips is plainly broken, even if they are no majority."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

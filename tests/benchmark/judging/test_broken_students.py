@@ -3,8 +3,6 @@
 broken.jsonl has the recorded values of each student: reports/gates says how they were made.
 """
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

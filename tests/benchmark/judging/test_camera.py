@@ -1,7 +1,5 @@
 """A verdict on motion tells the camera from the subjects, and blames the subjects only if the evidence allows it."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A plain "passed" means that the samples were checked, and only samples decide a verdict."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from dataclasses import replace

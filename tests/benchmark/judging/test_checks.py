@@ -1,7 +1,5 @@
 """Only checks decide, and every format reports them."""
 
-from __future__ import annotations
-
 import json
 import subprocess
 import sys

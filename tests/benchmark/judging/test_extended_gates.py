@@ -1,7 +1,5 @@
 """A gates file that extends the default changes only what it names."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import numpy as np

@@ -1,7 +1,5 @@
 """Another framing of an intact picture is worth a note, and hides no damage."""
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from pathlib import Path
 

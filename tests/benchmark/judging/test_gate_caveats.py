@@ -1,7 +1,5 @@
 """A gates file changes only what it names, and a comparison says where other gates applied than the user may think."""
 
-from __future__ import annotations
-
 import shutil
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Gates files, and what the gates decide: how often they alarm and how often they catch."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 
 import numpy as np

@@ -1,7 +1,5 @@
 """The five laws of the verdict, and its limit on false alarms, on seeded random comparisons."""
 
-from __future__ import annotations
-
 import io
 import json
 import re

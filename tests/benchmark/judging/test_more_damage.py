@@ -1,7 +1,5 @@
 """More damage never improves a verdict: all checks together, against bases that have artefacts of their own."""
 
-from __future__ import annotations
-
 import zipfile
 from collections.abc import Callable, Sequence
 from dataclasses import replace

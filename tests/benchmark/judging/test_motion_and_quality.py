@@ -1,7 +1,5 @@
 """The verdict agrees with what a person sees: lost motion and blur fail, and creep does not."""
 
-from __future__ import annotations
-
 from itertools import product
 from pathlib import Path
 

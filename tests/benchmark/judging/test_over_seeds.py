@@ -1,7 +1,5 @@
 """A large suite of motion with several seeds is judged on its own prompts, by an interval over seeds."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from itertools import count
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The scales of a comparison, what an interval could have seen, and the direction of a change."""
 
-from __future__ import annotations
-
 import math
 
 import numpy as np

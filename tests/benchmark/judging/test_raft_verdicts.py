@@ -1,7 +1,5 @@
 """Verdicts by RAFT, from the clips to the screen. A stand-in returns the true flow, so any error is a correction's."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import shutil

@@ -1,7 +1,5 @@
 """However ruined the samples are, every value of a comparison stays within the range of its metric."""
 
-from __future__ import annotations
-
 import json
 import math
 from pathlib import Path

@@ -1,7 +1,5 @@
 """The gates and the counts of artefacts on published fast models, from the values in reports/real."""
 
-from __future__ import annotations
-
 import csv
 import json
 import tarfile

@@ -1,7 +1,5 @@
 """A student that draws other scenes than its base must not pass with its colour channels in the wrong order."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import cv2

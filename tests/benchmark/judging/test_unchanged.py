@@ -1,7 +1,5 @@
 """Equal files are the usual case against a model's own baseline, and a sign of a missing LoRA against its teacher."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from pathlib import Path

@@ -1,7 +1,5 @@
 """People vote on a page that hides the models, and their votes are counted."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import math

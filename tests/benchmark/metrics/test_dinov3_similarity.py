@@ -1,7 +1,5 @@
 """DINOv3 similarity against cases worked out by hand. features/test_dino.py tests the network."""
 
-from __future__ import annotations
-
 from types import SimpleNamespace
 
 import numpy as np

@@ -1,7 +1,5 @@
 """The diversity suite: a run from end to end, the prompt as unit, missing samples."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from collections.abc import Sequence

@@ -1,7 +1,5 @@
 """`--dynamic-degree vbench` is VBench's own class. test_references.py compares pdmd's implementation with it."""
 
-from __future__ import annotations
-
 import sys
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """Factor diversity against cases worked out by hand."""
 
-from __future__ import annotations
-
 import itertools
 import math
 

@@ -1,8 +1,6 @@
 """The metrics that compare embeddings of two results: exact values, and the built-in world, whose encoder stands in for
 DINOv3 and DINOv2."""
 
-from __future__ import annotations
-
 import shutil
 from collections.abc import Sequence
 from pathlib import Path

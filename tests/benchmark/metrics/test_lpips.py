@@ -1,7 +1,5 @@
 """LPIPS against cases worked out by hand. test_references.py tests the network."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 

@@ -3,8 +3,6 @@
 The names come from today's tables and from the columns of a real result, so a new metric or column is tested too.
 """
 
-from __future__ import annotations
-
 import json
 from collections.abc import Callable
 from functools import cache

@@ -1,7 +1,5 @@
 """A new metric takes a function, a row in the table, and for a metric of seeds or of flow its name in a suite."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path

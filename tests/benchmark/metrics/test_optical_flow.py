@@ -1,7 +1,5 @@
 """Optical flow against cases worked out by hand."""
 
-from __future__ import annotations
-
 import numpy as np
 import pytest
 

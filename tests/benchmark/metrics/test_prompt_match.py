@@ -1,7 +1,5 @@
 """`prompt_match`: VQAScore by a tiny Qwen2.5-VL of random weights, against what transformers generates."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from dataclasses import replace

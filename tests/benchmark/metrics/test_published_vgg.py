@@ -1,7 +1,5 @@
 """LPIPS with published weights: torchvision's trained VGG-16, as timm publishes it. `nox -s thorough` downloads it."""
 
-from __future__ import annotations
-
 import json
 from itertools import combinations
 from pathlib import Path

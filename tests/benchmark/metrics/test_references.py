@@ -4,8 +4,6 @@ Each reference decodes and preprocesses the files itself. The weights are random
 samples, so that a mean over samples differs from the mean over prompts.
 """
 
-from __future__ import annotations
-
 import json
 from fractions import Fraction
 from functools import cache, partial

@@ -1,7 +1,5 @@
 """The built-in world's encoder and its three metrics: against plain formulas, on renders, in a run of two models."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 

@@ -1,7 +1,5 @@
 """Steadiness and the camera's move: exact values, and clips of photographs that move."""
 
-from __future__ import annotations
-
 import json
 
 import cv2

@@ -1,7 +1,5 @@
 """The subject's motion on clips with known speeds, and its gate in a comparison."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 from unittest import mock

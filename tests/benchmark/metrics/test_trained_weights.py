@@ -1,8 +1,6 @@
 """The paper's four metrics with trained weights. Random weights show that the arithmetic is the reference's; only
 trained ones show that the numbers mean motion and similarity. support/trained_weights.py says where the files are."""
 
-from __future__ import annotations
-
 import itertools
 import json
 from pathlib import Path

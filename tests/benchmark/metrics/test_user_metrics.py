@@ -1,7 +1,5 @@
 """`--metric FILE.py:NAME` and `metrics=[...]`: a user's function is measured, judged and reported like any metric."""
 
-from __future__ import annotations
-
 import importlib
 import json
 import pickle

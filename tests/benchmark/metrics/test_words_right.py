@@ -1,7 +1,5 @@
 """`words_right`: its rules, what the reader makes of rendered words, and images or prompts without a value."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

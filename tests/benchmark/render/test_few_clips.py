@@ -1,7 +1,5 @@
 """Most people bring a few samples. They are told what to look at, and can check the figures that they are shown."""
 
-from __future__ import annotations
-
 import re
 import tarfile
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A report opens with samples, keeps red for what fails, and does not repeat or contradict its figures."""
 
-from __future__ import annotations
-
 import io
 import json
 import re

@@ -1,7 +1,5 @@
 """A screen warns of a verdict that is easily misread, and says everything else once or leaves it to the report."""
 
-from __future__ import annotations
-
 from contextlib import nullcontext
 from dataclasses import asdict
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A headline reads in five seconds: the verdict, and the one figure that decides it."""
 
-from __future__ import annotations
-
 import io
 import json
 import tarfile

@@ -1,7 +1,5 @@
 """Results over time: their order, the baselines that were replaced, where a curve ends, and the page."""
 
-from __future__ import annotations
-
 import itertools
 import json
 import re

@@ -1,7 +1,5 @@
 """The pages are whole and offline, nobody's text can act up, and several results share one."""
 
-from __future__ import annotations
-
 import json
 import os
 import re

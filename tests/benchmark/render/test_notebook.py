@@ -1,7 +1,5 @@
 """What a notebook gets: a comparison that shows itself, and every sample's numbers as a DataFrame."""
 
-from __future__ import annotations
-
 import weakref
 
 import numpy as np

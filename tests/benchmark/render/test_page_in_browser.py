@@ -1,7 +1,5 @@
 """A reader uses the page of a report in Chromium: the clips play in step, and the table is sorted and filtered."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from pathlib import Path

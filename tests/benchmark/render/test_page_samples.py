@@ -1,7 +1,5 @@
 """A page opens with the evidence, ranks all prompts in the same order, and holds its samples within a budget."""
 
-from __future__ import annotations
-
 import base64
 import re
 import shutil

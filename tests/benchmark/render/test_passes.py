@@ -1,7 +1,5 @@
 """A pass hides no large loss that it has proven, and a new baseline says which weights a job needs."""
 
-from __future__ import annotations
-
 import shlex
 import sys
 from dataclasses import replace

@@ -1,7 +1,5 @@
 """The screen has a headline, a table that fits its width, and one next step. The rest is in the files."""
 
-from __future__ import annotations
-
 import io
 import re
 import tarfile

@@ -1,7 +1,5 @@
 """Several models share one table, with the verdicts of `pdmd compare`, and one line ranks the students."""
 
-from __future__ import annotations
-
 from dataclasses import asdict, replace
 from pathlib import Path
 

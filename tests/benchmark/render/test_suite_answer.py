@@ -1,7 +1,5 @@
 """Whatever decides the verdict, a headline says how much motion or diversity the student has kept."""
 
-from __future__ import annotations
-
 from dataclasses import replace
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """A headline names the cause that a viewer would name, and the table and the advice have its figures."""
 
-from __future__ import annotations
-
 import re
 import tarfile
 from collections.abc import Iterator

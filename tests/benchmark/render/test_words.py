@@ -4,8 +4,6 @@ These tests pin the answer on a gate, and the phrases that other tests import fr
 messages is in tests/support/wording.py.
 """
 
-from __future__ import annotations
-
 import re
 
 import numpy as np

@@ -1,7 +1,5 @@
 """First frames of image-to-video pairs: they show what is described, hashed, made once; clips of them are measured."""
 
-from __future__ import annotations
-
 import shlex
 from contextlib import nullcontext
 from dataclasses import replace

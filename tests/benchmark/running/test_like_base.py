@@ -1,7 +1,5 @@
 """What is compared chooses the estimators, whatever weights a machine has in its caches."""
 
-from __future__ import annotations
-
 import shlex
 import shutil
 from collections.abc import Callable

@@ -1,7 +1,5 @@
 """The command decides which networks measure, and never a cache. A network that cannot be had rules out a pass."""
 
-from __future__ import annotations
-
 import json
 import socket
 import time

@@ -1,7 +1,5 @@
 """The ranks of a distributed benchmark share the measuring. Rank 0 did it alone, while the others waited."""
 
-from __future__ import annotations
-
 import json
 import os
 from collections.abc import Callable

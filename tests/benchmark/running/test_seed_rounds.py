@@ -1,7 +1,5 @@
 """Without --seeds, `pdmd bench` adds seeds until a verdict on motion is decided, and `pdmd compare` agrees."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

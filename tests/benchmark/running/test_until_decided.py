@@ -1,7 +1,5 @@
 """`pdmd bench --until-decided` has to save samples without changing them, and every reader has to give its verdict."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from pathlib import Path

@@ -1,7 +1,5 @@
 """A golden test's life: its reference is written, passes, fails and is replaced."""
 
-from __future__ import annotations
-
 import os
 import subprocess
 import sys

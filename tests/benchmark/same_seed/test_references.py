@@ -1,7 +1,5 @@
 """An ordinary comparison holds each sample against its partner, its input image, and its own beginning."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -1,7 +1,5 @@
 """One sample against its reference: two files, --same-seed, and `assert_same_sample`."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

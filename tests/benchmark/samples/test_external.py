@@ -1,7 +1,5 @@
 """Media made by anything else: matched to prompts, odd cases named, nothing in the folder touched."""
 
-from __future__ import annotations
-
 import json
 import re
 import shutil

@@ -1,7 +1,5 @@
 """Which files of a folder count: links, pipes, pointers and copies, and manifests as other tools write them."""
 
-from __future__ import annotations
-
 import os
 import wave
 from pathlib import Path

@@ -1,7 +1,5 @@
 """One inventory says what each file in a folder is. What is recorded comes first, and the base settles a doubt."""
 
-from __future__ import annotations
-
 import json
 import os
 import shutil

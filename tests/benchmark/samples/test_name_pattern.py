@@ -1,7 +1,5 @@
 """Users can say how their files are named. However names are read, an artefact of nearly all samples fails."""
 
-from __future__ import annotations
-
 import json
 from itertools import product
 from unittest.mock import patch

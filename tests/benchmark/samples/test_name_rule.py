@@ -1,7 +1,5 @@
 """The rule for numbers in names, on names of no known tool: any fields, in any order, with any separators."""
 
-from __future__ import annotations
-
 import random
 from dataclasses import dataclass
 

@@ -1,7 +1,5 @@
 """Copies and grids are left out of a folder's samples, and nothing else is, even if all samples look alike."""
 
-from __future__ import annotations
-
 from pathlib import Path
 
 import numpy as np

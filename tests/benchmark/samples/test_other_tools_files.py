@@ -1,7 +1,5 @@
 """What other tools leave beside the clips is no sample: the source's frames, and the pieces of VBench-Long."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

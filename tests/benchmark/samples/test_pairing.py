@@ -1,7 +1,5 @@
 """Which files of two folders belong together, by their names alone, and whether their formats fit."""
 
-from __future__ import annotations
-
 import uuid
 
 import numpy as np

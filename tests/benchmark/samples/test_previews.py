@@ -1,8 +1,6 @@
 """Videos among images: ComfyUI's Video Combine saves a PNG of the first frame beside each clip, and its copy with sound
 as NAME-audio. Its own nodes write NAME_00001_.mp4, .webm or .webp. A verdict must rest on the clips."""
 
-from __future__ import annotations
-
 import json
 from pathlib import Path
 

@@ -1,7 +1,5 @@
 """RAFT reports motion in blank frames. They have to be found, and frames with real motion must not be."""
 
-from __future__ import annotations
-
 from itertools import pairwise
 from pathlib import Path
 

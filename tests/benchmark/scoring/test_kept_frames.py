@@ -1,7 +1,5 @@
 """A comparison decodes each clip once. DINOv2 and the reports get the same frames as if they decoded it themselves."""
 
-from __future__ import annotations
-
 import tracemalloc
 from collections import Counter
 from collections.abc import Iterator

@@ -1,7 +1,5 @@
 """RAFT can take days, so the hint, the dry run and the start of scoring say how long."""
 
-from __future__ import annotations
-
 from fractions import Fraction
 
 import numpy as np

@@ -1,8 +1,6 @@
 """Any folder has right numbers, and stored scores do not change them: a damaged one is measured again, and each belongs
 to the bytes that were measured and to the question that was asked."""
 
-from __future__ import annotations
-
 import os
 from collections.abc import Iterable, Iterator
 from dataclasses import replace

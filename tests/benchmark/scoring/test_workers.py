@@ -1,7 +1,5 @@
 """Several samples are measured at once: the order of results, errors, Ctrl-C."""
 
-from __future__ import annotations
-
 import threading
 import time
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Fixtures for the tests of unpaired sets."""
 
-from __future__ import annotations
-
 import pytest
 
 from pdmd.benchmark import features

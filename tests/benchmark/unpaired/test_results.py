@@ -1,7 +1,5 @@
 """Samples without prompts give ordinary results: compare, gates, baselines, reports and model cards work on them."""
 
-from __future__ import annotations
-
 import json
 import shutil
 from pathlib import Path

@@ -1,7 +1,5 @@
 """Sets of images without pairs: the metrics, the ladder of an unconditional teacher, and two unrelated folders."""
 
-from __future__ import annotations
-
 import json
 import shutil
 import xml.etree.ElementTree as ET

@@ -1,7 +1,5 @@
 """Against a result with another version of a measurement, a student gets today's verdict, or does not pass."""
 
-from __future__ import annotations
-
 import csv
 import json
 import shlex

@@ -1,7 +1,5 @@
 """Each step brings an old record into today's form, and a second upgrade changes nothing: a baseline is saved again."""
 
-from __future__ import annotations
-
 import json
 from dataclasses import replace
 from pathlib import Path

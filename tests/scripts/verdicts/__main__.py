@@ -1,7 +1,5 @@
 """Train and benchmark each model, and count its verdict against the truth."""
 
-from __future__ import annotations
-
 import argparse
 import json
 import shutil

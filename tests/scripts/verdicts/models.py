@@ -1,7 +1,5 @@
 """The trained models whose verdicts are counted, and the half that each belongs to."""
 
-from __future__ import annotations
-
 import contextlib
 import runpy
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """The truth about a model, by measures that only a test world allows, and the rule that labels it."""
 
-from __future__ import annotations
-
 from collections.abc import Mapping
 from pathlib import Path
 

@@ -4,8 +4,6 @@ pdmd's own code decides what is offloaded, and raises if the memory is not enoug
 bytes.
 """
 
-from __future__ import annotations
-
 import gc
 import tempfile
 from collections.abc import Iterator

@@ -5,8 +5,6 @@ size. As on a real card, it is an error to mix it with a CPU tensor, to draw it 
 numpy. The kernels and the rules of autocast are the CPU's. Fragmentation and the CUDA context take no memory.
 """
 
-from __future__ import annotations
-
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager

@@ -1,7 +1,5 @@
 """What the two simulated GPUs, `card` and `fake_gpu`, have in common."""
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterable
 from contextlib import AbstractContextManager
 from types import SimpleNamespace

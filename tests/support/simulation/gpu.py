@@ -6,8 +6,6 @@ to learn that the tensor is on a GPU, or it would not apply CUDA's rules. Both a
 autocast asks for the arguments of a call, autograd for its results.
 """
 
-from __future__ import annotations
-
 import warnings
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, nullcontext

@@ -1,7 +1,5 @@
 """Gives the integers on a fake GPU their values. Text encoders and Qwen-VL compute shapes from masks and token ids."""
 
-from __future__ import annotations
-
 from typing import Any
 
 import torch

@@ -3,8 +3,6 @@
 They compute with torch's own kernels, and refuse what diffusers' attention_dispatch.py says that the real ones refuse.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any

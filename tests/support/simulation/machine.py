@@ -7,8 +7,6 @@ a large run, but its values mean nothing.
 Each command runs in forked processes, so it leaves nothing behind in the test's process.
 """
 
-from __future__ import annotations
-
 import os
 import pickle
 import signal

@@ -1,7 +1,5 @@
 """The memory of a simulated GPU: its peak, what it holds there, and the FLOPs of its operations."""
 
-from __future__ import annotations
-
 import math
 import threading
 import weakref

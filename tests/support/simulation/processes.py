@@ -1,7 +1,5 @@
 """Process groups for simulated GPUs: a fake group whose other ranks do not exist, or real processes without NCCL."""
 
-from __future__ import annotations
-
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from typing import Any

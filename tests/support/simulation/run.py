@@ -4,8 +4,6 @@ The trainer's own step runs on fake CUDA tensors. What is on the wrong device, o
 it would on a GPU. Fragmentation, kernels and communication between GPUs are not simulated.
 """
 
-from __future__ import annotations
-
 import gc
 import math
 from collections.abc import Callable, Iterable, Iterator

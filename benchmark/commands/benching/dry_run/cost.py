@@ -10,8 +10,6 @@ cost of the first round as well as that of all prompts. If an undecided verdict 
 cost of the last round, which is the most.
 """
 
-from __future__ import annotations
-
 import math
 from collections import Counter
 from collections.abc import Sequence

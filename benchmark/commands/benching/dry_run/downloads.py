@@ -5,8 +5,6 @@ is the run of one suite, and a PlannedModel describes a model without its weight
 files are. A source may be an alias, which is a folder with only settings for another model.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from dataclasses import dataclass
 

@@ -7,8 +7,6 @@ So this file borrows the identity from a folder's record, the generation.json be
 identity if the settings, the size of the samples and the weights all agree with the planned model.
 """
 
-from __future__ import annotations
-
 import json
 from collections import Counter
 from collections.abc import Mapping

@@ -1,7 +1,5 @@
 """The first lines of `pdmd bench --dry-run`, which say how each model would be sampled, and on which GPUs it fits."""
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 
 from pdmd.errors import visible

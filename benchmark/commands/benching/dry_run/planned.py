@@ -14,8 +14,6 @@ A pipeline is sampled in one of two ways. Either pdmd wraps it as a teacher and 
 EULER), or pdmd calls the pipeline unchanged.
 """
 
-from __future__ import annotations
-
 import ast
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace

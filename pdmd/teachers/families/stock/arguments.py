@@ -13,8 +13,6 @@ A "family" is pdmd's hand-written class for one architecture, such as `Wan`. The
 pipeline, by running the pipeline's own code. pdmd.json is the file of a model's settings.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace

@@ -12,8 +12,6 @@ slow for small samples. `together` gives the same result in three stages:
 The third stage is skipped if the pipeline hands the denoiser's output to its scheduler unchanged.
 """
 
-from __future__ import annotations
-
 from collections.abc import Iterable, Sequence
 from itertools import chain
 from typing import Any, NamedTuple

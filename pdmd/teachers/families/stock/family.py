@@ -5,8 +5,6 @@ A hand-written family states in class attributes which parts of its pipeline are
 before anything large is downloaded or loaded.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Mapping, Sequence
 from typing import Any

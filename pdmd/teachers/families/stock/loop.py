@@ -11,8 +11,6 @@ replaces the denoiser, and a scripted scheduler lets the pipeline run two steps:
 To decode, the second step is as idle as the first, and the pipeline goes on to its autoencoder.
 """
 
-from __future__ import annotations
-
 import copy
 import inspect
 from collections.abc import Callable, Iterator, Mapping, Sequence

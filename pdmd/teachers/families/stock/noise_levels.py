@@ -8,8 +8,6 @@ pdmd takes Euler steps. So it replaces the pipeline's scheduler by the first-ord
 network: FlowMatchEulerDiscreteScheduler for a flow model, and DDIMScheduler for a variance-preserving model.
 """
 
-from __future__ import annotations
-
 from collections.abc import Sequence
 from contextlib import suppress
 from inspect import signature

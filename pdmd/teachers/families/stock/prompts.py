@@ -10,8 +10,6 @@ The teacher's `Survey` holds the two ways to call the pipeline, and the recordin
 `teacher.embeddings` is the disk cache, or None. `teacher.first_frames` says that each prompt comes with an image.
 """
 
-from __future__ import annotations
-
 import hashlib
 import json
 import re

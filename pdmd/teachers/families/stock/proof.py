@@ -13,8 +13,6 @@ The real denoiser runs in neither check: random outputs stand in for it. So the 
 model, and show a wrong argument exactly, however little the network would react to it.
 """
 
-from __future__ import annotations
-
 import copy
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace

@@ -8,8 +8,6 @@ watches all methods, and keeps the result of each call in which a network ran. U
 Both functions replace the methods of the pipeline that they get, so that pipeline must be a copy.
 """
 
-from __future__ import annotations
-
 import inspect
 from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence

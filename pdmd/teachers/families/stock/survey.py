@@ -9,8 +9,6 @@ A `Loop` is one way to call the pipeline, rigged to run a single step. `loop.rec
 classifier-free guidance, and one without.
 """
 
-from __future__ import annotations
-
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass, replace

@@ -15,8 +15,6 @@ The base class manages memory: `hold` keeps a network on the device for a block,
 denoiser. `first_frames` says that each prompt comes with an image. A "grid" is the list of a sampler's noise levels.
 """
 
-from __future__ import annotations
-
 import copy
 import math
 import re

@@ -4,8 +4,6 @@ Tiles take less memory, but change the pixels a little. So they are used only fo
 run out of memory. Once tiling is on, it stays on for that autoencoder.
 """
 
-from __future__ import annotations
-
 from collections.abc import Callable
 from typing import Any
 

@@ -8,8 +8,6 @@ The result is a list of sentences, such as "negative_prompt has no effect withou
 settings, and a `Loop` that calls the pipeline with them.
 """
 
-from __future__ import annotations
-
 import re
 from collections.abc import Iterator
 from dataclasses import replace
