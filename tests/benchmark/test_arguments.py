@@ -202,6 +202,7 @@ def test_every_setting_has_a_type() -> None:
     """A new option would otherwise reach the benchmark as the caller has given it."""
     names = {field.name for field in (*fields(Options), *fields(Request))}
     names.remove("metric")  # Python has it as `metrics`
+    names.remove("guesses_base")  # the command sets it, and no caller
     assert names - CONVERTERS.keys() == {"suite", "model", "models", "teacher", "codec", "shard", "folders"}
 
 

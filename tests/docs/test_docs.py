@@ -59,7 +59,7 @@ def test_the_public_names_of_the_reference_exist():
             assert [name for name in names if not hasattr(module, name)] == [], path
             for name in names:
                 public = getattr(module, name)
-                members = vars(public).values() if inspect.isclass(public) else [public]
+                members = [*vars(public).values()] if inspect.isclass(public) else [public]
                 for function in filter(inspect.isfunction, members):
                     inspect.signature(function)  # raises NameError for a type that is imported late
 

@@ -95,10 +95,10 @@ def test_a_row_can_limit_the_rise_of_its_metric(program) -> None:
 
 
 def test_a_row_can_make_its_gate_secondary(program) -> None:
-    """One prompt decides no gate."""
+    """One prompt decides no gate. The estimate lies within the margin, or a secondary gate would count too."""
     for clip in [*Path().glob("*/[1-5].mp4")]:
         clip.unlink()
-    Path("gates.toml").write_text("gate.exposure.margin = 0.1\ngate.sharpness.margin = 0.3")
+    Path("gates.toml").write_text("gate.exposure.margin = 0.5\ngate.sharpness.margin = 0.3")
     for secondary in False, True:
         outcomes = compared(program.replace("version=1", f"{secondary=}")).outcomes
         assert next(outcome.counts for outcome in outcomes if outcome.metric == "exposure") != secondary

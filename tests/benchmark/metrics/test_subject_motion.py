@@ -95,7 +95,7 @@ def test_slow_motion_behind_a_pan_fails(tmp_path: Path, shot: Shot) -> None:
     assert list(comparison.failed) == [METRIC]
     assert kept(comparison) == pytest.approx(0.4, abs=0.1)
     assert f"it keeps only {100 * kept(comparison):.0f} % of the subjects' motion" in comparison.summary[0]
-    assert "over the whole frame it keeps" in comparison.summary[0]
+    assert "% of the motion" not in comparison.summary[0]  # the camera makes up most of that
     assert worst_prompts(comparison).reason == "greatest loss of subject motion (DIS)"
     assert comparison.subject_doubt is None
 

@@ -14,7 +14,7 @@ import pdmd
 from pdmd.benchmark.samples.folder import Folder, read_folders
 from pdmd.benchmark.samples.inventory import Inventory
 from pdmd.benchmark.samples.manifest import Sample
-from pdmd.benchmark.suites import DIVERSITY, MOTION
+from pdmd.benchmark.suites import DIVERSITY, MOTION, load_prompts
 from pdmd.errors import UserError
 from pdmd.media import write_video
 from tests.support.generated_folders import Case, clip, picture, write, write_case
@@ -211,14 +211,17 @@ def sample(tmp_path, cli):
     return run
 
 
-def test_the_samples_of_other_seeds_are_named_and_media_has_them_all(tmp_path, sample) -> None:
-    assert sample("out", "--seed", "0", "--seed", "1") == sample("out", "--seed", "0") == 0
+def test_the_samples_of_other_seeds_are_named_and_media_has_them_all(tmp_path, cli) -> None:
+    prompts = [prompt.text for prompt in load_prompts(MOTION, "pans").prompts[:3]]
+    (tmp_path / "list.txt").write_text("\n".join(prompts))
+    sample = "sample", "pans", "--steps=1", "--prompts=list.txt", "--out=out"
+    assert cli(*sample, "--seed=0", "--seed=1") == cli(*sample, "--seed=0") == 0
     inventory = match(tmp_path / "out", MOTION).inventory
     assert {sample.seed for sample in inventory.samples} == {0}
     assert "left out 3 samples of earlier commands" in inventory.summary()
     assert str(tmp_path / "out" / "media") in inventory.summary()
     everything = match(tmp_path / "out" / "media", MOTION).samples
-    assert {(row.prompt, row.seed) for row in everything} == {(text, seed) for text in PROMPTS for seed in (0, 1)}
+    assert {(row.prompt, row.seed) for row in everything} == {(text, seed) for text in prompts for seed in (0, 1)}
 
 
 def test_the_seeds_that_were_set_aside_for_a_function_are_named(tmp_path, sample) -> None:
