@@ -17,7 +17,9 @@ weights pdmd cannot see. Such a function needs extra care before its old samples
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
@@ -120,31 +122,60 @@ def generate_batches(
     batches: Sequence[Sequence[tuple[Prompt, int]]],
     is_warm: bool = False,
     without_copy: bool = False,
+    may_tune: bool = True,
 ) -> Iterator[np.ndarray]:
     """Yield the pixels of each batch of prompts and seeds, as uint8 (n, frames, H, W, 3).
 
     A short batch is padded for the model. A model that is being timed warms up first, unless it `is_warm`. With
-    `without_copy`, the pixels from a user's function are valid only until the next batch.
+    `without_copy`, the pixels from a user's function are valid only until the next batch. A long job on a GPU tunes the
+    model, unless `may_tune` is off.
     """
-    model: Any = generation.model
-    method = model.generate_without_copy if without_copy else model.generate
     padded = []
     for batch in batches:
         padding = [batch[-1]] * (generation.batch_size - len(batch))
         padded.append([*batch, *padding])
-    if padded and not is_warm and generation.abilities.is_being_timed:
+    if not padded:
+        return
+    with _tuned_if_long(generation, padded[0]) if may_tune else nullcontext():
+        for batch, videos in zip(batches, _sample_batches(generation, padded, is_warm, without_copy), strict=True):
+            yield videos[: len(batch)]
+
+
+def _tuned_if_long(generation: Generation, first_batch: Sequence[tuple[Prompt, int]]) -> AbstractContextManager[None]:
+    """Return a context in which the model is tuned, if its job is long enough to repay the compiler.
+
+    The job counts all prompts and seeds, even those that exist already or belong to another round. So a resumed
+    benchmark runs the same kernels as before, and makes the same samples.
+    """
+    from pdmd.sample.tuning import tuned  # imports torch
+    from pdmd.train.memory.sampling import is_worth_tuning
+
+    model: Any = generation.model
+    seeds = generation.planned_seeds or len(generation.suite.seeds)
+    if not is_worth_tuning(model, seeds * len(generation.prompts.prompts), generation.suite.frames):
+        return nullcontext()
+    return tuned(model, partial(call_model, model.warm_up, generation, first_batch))
+
+
+def _sample_batches(
+    generation: Generation, padded: Sequence[Sequence[tuple[Prompt, int]]], is_warm: bool, without_copy: bool
+) -> Iterator[np.ndarray]:
+    """Yield the pixels of each batch. All batches have the generation's batch size."""
+    model: Any = generation.model
+    method = model.generate_without_copy if without_copy else model.generate
+    if not is_warm and generation.abilities.is_being_timed:
         call_model(model.warm_up, generation, padded[0])
-    for number, (batch, full_batch) in enumerate(zip(batches, padded, strict=True)):
+    for number, batch in enumerate(padded):
         if number % BATCHES_ENCODED_AHEAD == 0 and generation.abilities.can_encode_ahead:
             upcoming_texts = []
             for upcoming in padded[number : number + BATCHES_ENCODED_AHEAD]:
                 upcoming_texts.append([prompt.text for prompt, _ in upcoming])
             model.encode_ahead(upcoming_texts)
-        videos = call_model(method, generation, full_batch)
-        if videos.ndim != 5 or videos.dtype != np.uint8 or len(videos) != len(full_batch):
-            raise ValueError(f"{model.name} returned {videos.dtype} {videos.shape} for {len(full_batch)} prompts")
+        videos = call_model(method, generation, batch)
+        if videos.ndim != 5 or videos.dtype != np.uint8 or len(videos) != len(batch):
+            raise ValueError(f"{model.name} returned {videos.dtype} {videos.shape} for {len(batch)} prompts")
         check_length(generation, videos.shape[1])
-        yield videos[: len(batch)]
+        yield videos
 
 
 def call_model(method: Callable[..., Any], generation: Generation, rows: Sequence[tuple[Prompt, int]]) -> Any:

@@ -7,14 +7,16 @@ VBench's `raft-things.pth` and torchvision's `raft_large` with C_T_V1 weights ar
 training, on FlyingChairs and FlyingThings3D, so both files are accepted. Small frames are upscaled first, and their
 flow is divided by the same factor. The input is in [-1, 1], and is padded by replication to a multiple of 8.
 
-This file has its own forward pass, for four savings that change the result only by rounding:
+This file has its own forward pass, for five savings that change the result only by rounding:
 
 - Each frame passes each encoder once, however many pairs it belongs to.
 - Several pairs run together.
 - The context is the same in every iteration, so its part in the recurrent units is computed once (`Gru`).
+- The correlations are looked up without a transfer from the CPU (`Correlations`).
 - The mask head runs only after the last iteration.
 
-The network stays in float32. In bfloat16, the flow of a pixel would be off by 1 % (random weights, 20 iterations).
+On a GPU the convolutions run in float16, which rounds to 10 bits as its float32 convolutions do by default. Positions
+and flows are always float32. reports/speed/gpus.md has the error on real clips.
 """
 
 from __future__ import annotations
@@ -22,7 +24,6 @@ from __future__ import annotations
 import math
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
@@ -46,7 +47,7 @@ CONTEXT = 128  # channels of the context; the context encoder's other channels a
 BATCH_BYTES = 2**30  # target for the pairs that run together; a single pair may need more
 GPU_BATCH_FACTOR = 4  # a GPU is fast only with larger batches
 CELL_BYTES = 40_000  # of activations per pair and 8 x 8 cell, without the correlation volumes; measured
-CUDNN_BATCH = 2**16  # cuDNN's grid_sample refuses a batch of this size (pytorch/pytorch#88380)
+LEVELS, RADIUS = 4, 4  # of the pyramid of correlations, and of the window that is read at each level
 RAFT_THINGS_SHA256 = "fcfa4125d6418f4de95d84aec20a3c5f4e205101715a79f193243c186ac9a7e1"
 
 
@@ -62,7 +63,8 @@ class Raft(Network):
         with torch.device("meta"):  # no random numbers are drawn
             net = raft_large(weights=None)
         net.load_state_dict(file.tensors, assign=True)
-        self.net = net.to(device).eval().requires_grad_(False)
+        self.dtype = torch.float16 if device.startswith("cuda") else torch.float32
+        self.net = net.to(device, self.dtype, memory_format=torch.channels_last).eval().requires_grad_(False)
         block = net.update_block.recurrent_block
         self.grus = [Gru.of(gru) for gru in (block.convgru1, block.convgru2)]
 
@@ -115,7 +117,8 @@ class Raft(Network):
         """Return the flow of one batch of pairs, which are given by the numbers of their frames.
 
         Each frame goes to the device once, as uint8. Several threads call this, and take turns on the device by
-        NETWORK_LOCK. Upscaling and cropping happen outside the lock, so that a GPU does not wait for the CPU.
+        NETWORK_LOCK. Upscaling and waiting for the result happen outside the lock, so that a GPU has the next batch
+        by the time that it has finished this one.
         """
         firsts, seconds = zip(*pairs, strict=True)
         height, width = frame_buffer[firsts[0]].shape[:2]
@@ -126,16 +129,16 @@ class Raft(Network):
         with NETWORK_LOCK:
             for i, frame in zip(arriving, upscaled, strict=True):
                 on_device.pixels[i] = frame.to(self.device)
-            _encode_once(self.net.feature_encoder, firsts + seconds, on_device.pixels, on_device.features)
-            _encode_once(self.net.context_encoder, firsts, on_device.pixels, on_device.contexts)
+            self._encode_once(self.net.feature_encoder, firsts + seconds, on_device.pixels, on_device.features)
+            self._encode_once(self.net.context_encoder, firsts, on_device.pixels, on_device.contexts)
             first_features = torch.stack([on_device.features[i] for i in firsts])
             second_features = torch.stack([on_device.features[i] for i in seconds])
             first_contexts = torch.stack([on_device.contexts[i] for i in firsts])
-            flows = self.flow(first_features, second_features, first_contexts).cpu()
+            flows = self.flow(first_features, second_features, first_contexts)
+            flows = flows.permute(0, 2, 3, 1).contiguous() / factor  # contiguous, or OpenCV would copy it for each use
 
-        # Each flow is returned twice: cropped to the frame (`inner`), and with the network's padding. The flows are
-        # made contiguous, or OpenCV would copy them for each use.
-        padded = flows.permute(0, 2, 3, 1).contiguous().numpy() / factor
+        # Each flow is returned twice: cropped to the frame (`inner`), and with the network's padding.
+        padded = flows.cpu().numpy()
         left, right, top, bottom = padding(height * factor, width * factor)
         inner = padded[:, top : padded.shape[1] - bottom, left : padded.shape[2] - right]
         return [
@@ -143,28 +146,102 @@ class Raft(Network):
             for flow, padded_flow, (first, second) in zip(inner, padded, pairs, strict=True)
         ]
 
+    def _encode_once(
+        self,
+        encoder: torch.nn.Module,
+        numbers: Iterable[int],
+        pixels: Mapping[int, torch.Tensor],
+        encoded: dict[int, torch.Tensor],
+    ) -> None:
+        """Add the encoder's output to `encoded`, for those frames with these `numbers` that it does not have yet."""
+        missing = sorted(set(numbers) - set(encoded))
+        if not missing:
+            return
+        outputs = encoder(self._as_input(prepared(torch.stack([pixels[number] for number in missing]))))
+        for number, output in zip(missing, outputs, strict=True):
+            encoded[number] = output.clone()  # a view would keep the whole batch in memory
+
+    def _as_input(self, x: torch.Tensor) -> torch.Tensor:
+        """Return x (n, C, H, W) in the dtype and the layout of the network's convolutions."""
+        return x.to(self.dtype, memory_format=torch.channels_last)
+
     def flow(self, features0: torch.Tensor, features1: torch.Tensor, contexts: torch.Tensor) -> torch.Tensor:
         """Return the flow (n, 2, H, W) from frame 0 to frame 1, in pixels.
 
         This is torchvision's RAFT.forward after its encoders, but only the last iteration is upsampled. All inputs are
         (n, 256, H / 8, W / 8): the features of both frames, and the context of frame 0.
         """
-        net = self.net
-        net.corr_block.build_pyramid(features0, features1)
-        hidden, context = contexts.split(net.update_block.hidden_state_size, dim=1)
+        correlations = Correlations.between(features0, features1)
+        hidden, context = self._as_input(contexts).split(self.net.update_block.hidden_state_size, dim=1)
         hidden, context = torch.tanh(hidden), torch.relu(context)
         context_terms = [F.conv2d(context, gru.context, gru.bias, padding=gru.padding) for gru in self.grus]
         n, _, h, w = hidden.shape
-        grid = make_coords_grid(n, h, w, device=str(hidden.device))
-        x = grid  # where each cell is estimated to end up, so that the flow is x - grid
+        grid = make_coords_grid(n, h, w, device=str(hidden.device)).contiguous(memory_format=torch.channels_last)
+        x = grid.clone()  # where each cell is estimated to end up, so that the flow is x - grid
         for _ in range(ITERATIONS):
-            with _cudnn_only_if(n * h * w < CUDNN_BATCH):  # each cell of each pair is a row of grid_sample's batch
-                correlation = net.corr_block.index_pyramid(centroids_coords=x)
-            motion = net.update_block.motion_encoder(x - grid, correlation)
-            for gru, context_term in zip(self.grus, context_terms, strict=True):
-                hidden = gru.step(hidden, motion, context_term)
-            x = x + net.update_block.flow_head(hidden)
-        return upsample_flow(flow=x - grid, up_mask=net.mask_predictor(hidden))
+            x, hidden = self.refine(x, hidden, grid, correlations, context_terms)
+        mask = self.net.mask_predictor(hidden)
+        return upsample_flow(flow=(x - grid).contiguous(), up_mask=mask.float().contiguous())
+
+    def refine(
+        self,
+        x: torch.Tensor,
+        hidden: torch.Tensor,
+        grid: torch.Tensor,
+        correlations: Correlations,
+        context_terms: Sequence[torch.Tensor],
+    ) -> tuple[torch.Tensor, torch.Tensor]:
+        """Return the positions x (n, 2, h, w) and the hidden state after one more iteration."""
+        block = self.net.update_block
+        motion = block.motion_encoder(self._as_input(x - grid), correlations.around(x, self.dtype))
+        for gru, context_term in zip(self.grus, context_terms, strict=True):
+            hidden = gru.step(hidden, motion, context_term)
+        return x + block.flow_head(hidden), hidden
+
+
+@dataclass(frozen=True)
+class Correlations:
+    """How well each cell of a pair's first frame matches each cell of its second frame, as in torchvision's CorrBlock.
+
+    Each list has an entry for each level of the pyramid, which halves the second frame's resolution.
+
+    volumes  the correlations, float32 (n h w, 1, h', w')
+    scales   the factors (2,) that turn a position in cells into a position in the volume, which spans 2 units
+    windows  the offsets (9, 9, 2) that lead from there to the points that are read, in the range from -1 to 1
+    """
+
+    volumes: list[torch.Tensor]
+    scales: list[torch.Tensor]
+    windows: list[torch.Tensor]
+
+    @staticmethod
+    def between(features0: torch.Tensor, features1: torch.Tensor) -> Correlations:
+        """Correlate the features (n, C, h, w) of the first frames with those of the second frames."""
+        cells = features0.flatten(2).mT / math.sqrt(features0.shape[1])
+        steps = torch.arange(-RADIUS, RADIUS + 1, dtype=torch.float32, device=cells.device)
+        window = torch.stack(torch.meshgrid(steps, steps, indexing="ij"), dim=-1)
+        volumes, scales, windows = [], [], []
+        for level in range(LEVELS):
+            if level:  # pooling the features gives the same as pooling the volume, which is far larger
+                features1 = F.avg_pool2d(features1, 2)
+            height, width = features1.shape[2:]
+            volumes.append((cells @ features1.flatten(2)).float().view(-1, 1, height, width))
+            spacing = torch.stack([window.new_full((), 2 / (side - 1)) for side in (width, height)])
+            scales.append(spacing / 2**level)
+            windows.append(spacing * window - 1)
+        return Correlations(volumes, scales, windows)
+
+    def around(self, x: torch.Tensor, dtype: torch.dtype) -> torch.Tensor:
+        """Return the correlations (n, 324, h, w) in the window around each cell's position x (n, 2, h, w)."""
+        n, _, h, w = x.shape
+        centres = x.permute(0, 2, 3, 1).reshape(-1, 1, 1, 2)
+        levels = []
+        for volume, scale, window in zip(self.volumes, self.scales, self.windows, strict=True):
+            # This is F.grid_sample, bilinear and with zeros outside. That function would call cuDNN, which refuses a
+            # batch of 65,536 cells (pytorch/pytorch#88380).
+            values = torch.grid_sampler_2d(volume, torch.addcmul(window, centres, scale), 0, 0, True)
+            levels.append(values.view(n, h, w, -1).to(dtype))
+        return torch.cat(levels, dim=-1).permute(0, 3, 1, 2)
 
 
 @dataclass(frozen=True)
@@ -208,10 +285,10 @@ class Gru:
         c = len(convs[0].weight)  # channels of the hidden state; the input is [hidden state, context, motion]
         without_context = torch.cat([weight[:, :c], weight[:, c + CONTEXT :]], dim=1)
         return Gru(
-            context=weight[:, c : c + CONTEXT].contiguous(),
+            context=weight[:, c : c + CONTEXT].contiguous(memory_format=torch.channels_last),
             bias=bias,
-            zr=without_context[: 2 * c],
-            q=without_context[2 * c :],
+            zr=without_context[: 2 * c].contiguous(memory_format=torch.channels_last),
+            q=without_context[2 * c :].contiguous(memory_format=torch.channels_last),
             padding=convs[0].padding,
         )
 
@@ -225,7 +302,7 @@ class Gru:
         gates = F.conv2d(torch.cat([h, motion], dim=1), self.zr, padding=self.padding) + context_term[:, : 2 * c]
         z, r = torch.sigmoid(gates).chunk(2, dim=1)
         q = F.conv2d(torch.cat([r * h, motion], dim=1), self.q, padding=self.padding) + context_term[:, 2 * c :]
-        return (1 - z) * h + z * torch.tanh(q)
+        return torch.lerp(h, torch.tanh(q), z)
 
 
 def _residual_layer_name(match: re.Match[str]) -> str:
@@ -320,32 +397,6 @@ def _needed_frames(pending: Iterable[tuple[int, int]], latest: int, interval: in
     for pair in pending:
         needed.update(pair)
     return needed
-
-
-def _encode_once(
-    encoder: torch.nn.Module,
-    numbers: Iterable[int],
-    pixels: Mapping[int, torch.Tensor],
-    encoded: dict[int, torch.Tensor],
-) -> None:
-    """Add the encoder's output to `encoded`, for those frames with these `numbers` that it does not have yet."""
-    missing = sorted(set(numbers) - set(encoded))
-    if not missing:
-        return
-    outputs = encoder(prepared(torch.stack([pixels[number] for number in missing])))
-    for number, output in zip(missing, outputs, strict=True):
-        encoded[number] = output.clone()  # a view would keep the whole batch in memory
-
-
-@contextmanager
-def _cudnn_only_if(fits: bool) -> Iterator[None]:
-    """Turn cuDNN off inside the block, unless the batch `fits` it. torch's own kernel interpolates in the same way."""
-    was_enabled = torch.backends.cudnn.enabled
-    torch.backends.cudnn.enabled = was_enabled and fits
-    try:
-        yield
-    finally:
-        torch.backends.cudnn.enabled = was_enabled
 
 
 def batch_size(height: int, width: int, memory_factor: int = 1) -> int:

@@ -30,10 +30,12 @@ if TYPE_CHECKING:
 
 #: If all samples are there, one batch is generated again to time it, unless that is known to take longer than this.
 LONGEST_RETIMING_SECONDS = 60
-#: A model that samples in batches is also timed without batches, on this many samples.
+#: A model that samples in batches, or that is tuned, is also timed without either, on this many samples.
 UNBATCHED_SAMPLES = 3
 #: On a CPU, a model that takes at least this long for a sample is timed on only one such sample, to save time.
 QUICK_SECONDS = 0.1
+#: The same on any device. Such a sample also needs no further warm-up, which would double its cost.
+SLOW_SECONDS = 20
 
 
 @runtime_checkable
@@ -139,18 +141,20 @@ def _time_first_round(
             record_schedule(generation, out, log, reused=True)  # saves this batch's timesteps and guidance
     rounds.is_warm = True
     speed = speed_of(model, stopwatch, generation.batch_size, first_sample)
-    return speed if generation.batch_size == 1 else _with_unbatched(speed, generation, model)
+    is_plain = generation.batch_size == 1 and not speed.tuned
+    return speed if is_plain else _with_unbatched(speed, generation, model)
 
 
 def _with_unbatched(speed: Speed, generation: Generation, model: Timed) -> Speed:
-    """Return the speed with the times of a few single samples added, so that the model can be compared with a model
-    that takes no batches."""
+    """Return the speed with the times of a few single samples of the untuned model added. The model can then be
+    compared with any other, even with one that takes no batches, or that cannot be tuned."""
     from pdmd.sample.stopwatch import DECODER, DENOISING
 
-    count = UNBATCHED_SAMPLES if speed.seconds < QUICK_SECONDS or model.device.type != "cpu" else 1
-    singles = [[sample] for sample in generation.samples()[:count]]
+    is_slow = speed.seconds >= (QUICK_SECONDS if model.device.type == "cpu" else SLOW_SECONDS)
+    singles = [[sample] for sample in generation.samples()[: 1 if is_slow else UNBATCHED_SAMPLES]]
     with timing(model) as stopwatch:
-        for _ in generate_batches(replace(generation, batch_size=1), singles):
+        is_warm = speed.seconds >= SLOW_SECONDS
+        for _ in generate_batches(replace(generation, batch_size=1), singles, is_warm, may_tune=False):
             pass  # only the times are needed
     seconds = stopwatch.seconds_a_sample()
     return replace(
@@ -190,4 +194,5 @@ def speed_of(model: Timed, stopwatch: Stopwatch, batch_size: int, first_sample: 
         first_sample=first_sample,
         waiting_share=stopwatch.waiting_share(),
         batch_spread=stopwatch.batch_spread(),
+        tuned=stopwatch.is_tuned,
     )

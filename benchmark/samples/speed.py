@@ -34,8 +34,9 @@ class Speed:
                    run can tell by it whether this speed still holds
     waiting_share  the share of the denoising time in which other programs had the CPU; None on a GPU
     batch_spread   the standard deviation of the batches' denoising times over their mean; None for a single batch
-    unbatched_...  the seconds with batches of 1. Many models take no batches, so a model that sampled in batches is
-                   also timed on single samples
+    tuned          whether the model was compiled for a long job (pdmd/sample/tuning.py)
+    unbatched_...  the seconds of the untuned model with batches of 1. Many models take no batches or cannot be tuned,
+                   so every model is also timed in this plain way
 
     If the model is a user's Python function, only its whole time is known. That time counts as denoising, and the NFE
     and the seconds of the other parts are None.
@@ -55,13 +56,14 @@ class Speed:
     batch_spread: Annotated[float, Range(0, 10**9)] | None = None
     unbatched_denoising_seconds: Annotated[float, Range(1e-9, 10**9)] | None = None
     unbatched_decoder_seconds: Seconds | None = None
+    tuned: bool = False
 
     def unbatched(self) -> Speed:
-        """Return the speed with batches of 1 if that was timed separately, and otherwise this speed."""
+        """Return the untuned speed with batches of 1 if that was timed separately, and otherwise this speed."""
         if self.unbatched_denoising_seconds is None:
             return self
         denoising, decoder = self.unbatched_denoising_seconds, self.unbatched_decoder_seconds
-        return replace(self, batch_size=1, denoising_seconds=denoising, decoder_seconds=decoder)
+        return replace(self, batch_size=1, tuned=False, denoising_seconds=denoising, decoder_seconds=decoder)
 
     @property
     def seconds(self) -> float:
@@ -75,8 +77,9 @@ class Speed:
 
     @property
     def conditions(self) -> str:
-        """Return the hardware, dtype and batch size in words. Two times are only compared if these are equal."""
-        return f"{self.hardware}, {self.dtype}, batches of {self.batch_size}"
+        """Return the hardware, dtype, tuning and batch size in words. Times are only compared if these are equal."""
+        compiled = ", compiled" if self.tuned else ""
+        return f"{self.hardware}, {self.dtype}{compiled}, batches of {self.batch_size}"
 
     @property
     def doubt(self) -> str:
@@ -122,8 +125,9 @@ def read_speed(record: object) -> Speed | None:
     """Return the speed that a result has stored, or None if the samples were not timed or the record is damaged."""
     if not isinstance(record, Mapping):
         return None
+    values = {field.name: record.get(field.name) for field in fields(Speed)}
     try:
-        return read(Speed, {field.name: record.get(field.name) for field in fields(Speed)}, SPEED)
+        return read(Speed, values | {"tuned": record.get("tuned", False)}, SPEED)
     except UserError:
         return None
 
@@ -170,7 +174,7 @@ class Speedup:
 def speedup(base: Speed | None, student: Speed | None) -> Speedup | None:
     """Return how much faster the student is than the base, or None unless both were timed.
 
-    If their batch sizes differ, the times of single samples are compared.
+    If their batch sizes differ, or only one of them was tuned, the times of single untuned samples are compared.
     """
     if base is None or student is None:
         return None

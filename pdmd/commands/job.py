@@ -208,6 +208,8 @@ def _load(
     checked = preflight.before_loading(job, config, source, is_new, stated)
     if resumed:
         announce_changes(resumed.folder, resumed.config, config, checked.size, job.log)
-    task = prepare(checked.config, warn_on_rank_0, prompts_sha256, checkpointed, checked.to_tune, job.log, source)
+    task = prepare(
+        checked.config, warn_on_rank_0, prompts_sha256, checkpointed, checked.should_compile, job.log, source
+    )
     preflight.after_loading(job, task, source, checked, is_new)
     return replace(task, trainer=job.own_trainer.cls, autocast=job.autocast)

@@ -38,6 +38,7 @@ from pdmd.sample.model import OFFLOADED, check_finite, warn_of_shape
 from pdmd.sample.schedule import TRAINING_TIMESTEPS, Schedule, follows_shift
 from pdmd.sample.settings_in_words import in_brief, in_words
 from pdmd.sample.stopwatch import DECODER, DENOISING, TEXT_ENCODER, Stopwatch
+from pdmd.sample.tuning import is_wan_autoencoder, to_channels_last
 from pdmd.teachers import MODULE, PIPELINE, Compute, Cond, Teacher
 from pdmd.teachers.families.module import ModuleTeacher
 from pdmd.teachers.families.module_fingerprint import coarse_sha256, weights_sha256
@@ -77,7 +78,20 @@ class Sampler(ABC):
         self.pin = teacher.pin
         self.device = teacher.device
         teacher.keep_all_if_they_fit()
-        speed_up_decoder(teacher)
+        if self.device.type == "cpu" and is_wan_autoencoder(self.autoencoder):
+            # This is 1.5 times as fast, and changes a few pixel values in 100,000 by one. Training keeps the usual
+            # layout, so that its validation metrics stay exactly as they are.
+            to_channels_last(self.autoencoder.decoder)
+
+    @property
+    def denoisers(self) -> Sequence[nn.Module]:
+        """Return the networks that `flow` calls, in the order of their first steps."""
+        return self.teacher.experts
+
+    @property
+    def autoencoder(self) -> Any:
+        """Return the pipeline's VAE; None for a model without one."""
+        return getattr(getattr(self.teacher, "pipeline", None), "vae", None)
 
     @sampling_modes()
     @torch.no_grad()
@@ -290,6 +304,10 @@ class Student(Sampler):
         self._remember_loaded_checksum()
         self._experts = experts
 
+    @property
+    def denoisers(self) -> Sequence[nn.Module]:
+        return self._experts
+
     def _remember_loaded_checksum(self) -> None:
         """Take the experts' checksum, the first time that a caller gets access to them."""
         self._loaded_sha256 = self._loaded_sha256 or self._experts_sha256()
@@ -496,18 +514,3 @@ def format_settings(teacher: Teacher) -> dict[str, Any]:
     height, width = teacher.size
     order = teacher.noise_order if teacher.kind == PIPELINE else None
     return dict(domain=teacher.domain, frames=teacher.frames, fps=teacher.fps, height=height, width=width, noise=order)
-
-
-@ordinary_modes()
-def speed_up_decoder(teacher: Teacher) -> None:
-    """On a CPU, give Wan's decoder the channels-last layout, which is 1.5 times as fast.
-
-    This layout changes the rounding, so that a few pixel values in 100,000 differ by one. It is therefore used only for
-    sampling. Training keeps the usual layout, so that its validation metrics stay exactly as they are.
-    """
-    vae: Any = getattr(getattr(teacher, "pipeline", None), "vae", None)
-    if type(vae).__name__ != "AutoencoderKLWan" or teacher.device.type != "cpu":  # diffusers may not be installed
-        return
-    layouts = {4: torch.channels_last, 5: torch.channels_last_3d}
-    for weight in vae.decoder.parameters():
-        weight.data = weight.data.to(memory_format=layouts.get(weight.ndim, torch.preserve_format))

@@ -45,6 +45,7 @@ class Stopwatch:
         self.samples: Counter[str] = Counter()
         self.cpu_seconds: defaultdict[str, float] = defaultdict(float)
         self.batches: list[float] = []  # for each batch, the seconds of denoising per sample
+        self.is_tuned = False  # whether the model ran as tuning.py makes it
 
     def now(self) -> Moment:
         """Read the clocks. A GPU works asynchronously, so this first waits for it to finish."""

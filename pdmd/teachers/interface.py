@@ -94,8 +94,6 @@ class Teacher(protocol.Teacher, Protocol):
     kind: str = PIPELINE
     #: For a model from the hub, owner/name@commit. It is not part of the identity, since a copy is the same model.
     pin: str = ""
-    #: Whether pdmd can choose the fastest attention backend for the whole network by timing just one of its blocks.
-    tunable: bool = False
     #: Whether it runs only at the size at which it was loaded, so that `at_size` cannot be used.
     has_fixed_size: bool = False
     #: Whether each prompt needs an image. It is a clip's first frame or, despite the name, the image to edit.

@@ -52,7 +52,8 @@ def random_tensors(network: str) -> dict[str, torch.Tensor]:
         if not tensor.is_floating_point():
             tensors[name] = torch.zeros(tensor.shape, dtype=tensor.dtype)
             continue
-        is_scale = name.endswith(("scale", "running_var")) or ("norm" in name and name.endswith("weight"))
+        is_weight_of_norm = "norm" in name and name.endswith("weight") and tensor.ndim == 1
+        is_scale = is_weight_of_norm or name.endswith(("scale", "running_var"))
         spread = (2 / max(50, tensor[0].numel())) ** 0.5
         tensors[name] = is_scale + spread * torch.randn(tensor.shape, generator=generator).clamp(-3, 3)
     return tensors

@@ -11,7 +11,6 @@ import shlex
 from collections.abc import Callable
 from dataclasses import dataclass, replace
 from functools import cache, partial
-from itertools import product
 from pathlib import Path
 
 import pytest
@@ -19,7 +18,6 @@ import pytest
 from pdmd.config import Config, make_config
 from pdmd.teachers.sources.published import HUB_IDS
 from pdmd.train.memory import advice
-from pdmd.train.preparing import tuner
 from tests.acceptance.manual import PAGES, ROOT, commands_of
 from tests.acceptance.stand_ins import MODELS, WAN
 from tests.support import own_modules, published_networks
@@ -90,10 +88,7 @@ DOCUMENTED = [parsed(line) for line in lines_for_several_gpus()]
 OF_MODULES = [command for command in DOCUMENTED if ".py:" in command.options.get("--teacher", "")]
 OF_PIPELINES = [command for command in DOCUMENTED if command.name == "train" and command not in OF_MODULES]
 #: Every choice of `tune`. The last differs most from a run without it.
-CHOICES = [
-    {"attention": attention, "compile": compiled, "keep_attention": keeps}
-    for attention, compiled, keeps in product(("torch", "cudnn"), (False, True), (False, True))
-]
+CHOICES = [{"compile": True, "keep_attention": keeps} for keeps in (False, True)]
 
 
 def test_the_manuals_commands_are_found() -> None:
@@ -118,20 +113,13 @@ def stand_in(tmp_path_factory) -> Callable[[str], Path]:
 
 
 def let_tune_choose(choice: dict[str, object], monkeypatch) -> None:
-    """The tuner runs all its trials, but its timings mean nothing here. So `choice` counts as the fastest."""
-
-    def fastest(trials: list[tuner.Trial]) -> tuner.Trial:
-        by_choice = {(trial.compute.attention, trial.compute.compile): trial for trial in trials if not trial.problem}
-        assert by_choice.keys() == {(each["attention"], each["compile"]) for each in CHOICES}, trials
-        return by_choice[choice["attention"], choice["compile"]]
-
+    """Make the run count as long, so that it is compiled. `choice` says whether there is room to keep attention."""
     monkeypatch.setattr(advice, "long_run_seconds", lambda *_: 7200.0)
     monkeypatch.setattr(advice, "should_keep_attention", lambda *_: choice["keep_attention"])
-    monkeypatch.setattr(tuner, "fastest", fastest)
 
 
 def train_with_choice(command: Command, choice: dict[str, object], teacher: Path, validates: bool) -> Machine:
-    """Train a short run with one tiny sample for each GPU, and check that it keeps the tuner's choice."""
+    """Train a short run with one tiny sample for each GPU, and check that it records the `choice`."""
     config = command.config
     settings = whole_run.SHORT | whole_run.SHORT_CRITIC | {"prompts": write_prompts(Path("prompts"))}
     settings |= {"batch": command.gpus, "pool": min(config.pool, command.gpus), "sizes": "[32x32]"}
@@ -163,7 +151,7 @@ def test_a_training_fits_h100s_resumes_and_is_sampled(command: Command, stand_in
     let_tune_choose(CHOICES[-1], monkeypatch)
     on_two_gpus = replace(command, gpus=MOST_REAL_PROCESSES)
     machine = train_with_choice(on_two_gpus, CHOICES[-1], stand_in(config.teacher), validates=False)
-    assert whole_run.resume(machine).kernels == {"cudnn", COMPILED}
+    assert whole_run.resume(machine).kernels == {COMPILED}
     if "I2V" in config.teacher:
         whole_run.sample(*CLIP_FROM_IMAGE)
     else:

@@ -60,6 +60,16 @@ PARTS = {
     "metrics": ("The benchmark's networks", 475, "parts.networks"),
     "processes": ("Two processes", 500, "training.two_processes"),
     "compile": ("Compiled blocks", 535, "training.compiled"),
+    "updates": ("Training beside LightX2V", 720, "side_by_side.updates"),
+    "clips": ("Sampling beside diffusers", 1080, "side_by_side.clips"),
+    "flow": ("The metrics of motion beside VBench", 1200, "side_by_side.flow"),
+    "real-size": ("A whole job at Wan's real size, with 24 GB free", 1740, "real_size.whole_job"),
+}
+#: The options that name what some parts need and pdmd cannot bring, with their help.
+INPUTS = {
+    "lightx2v": "a checkout of LightX2V, for the part updates",
+    "raft": "a file with RAFT's weights, for the parts flow and real-size",
+    "real_clips": "a folder of .mp4 clips of one size, for the part flow",
 }
 TINY_TIME_FACTOR = 4  # tiny sizes run on CPUs, which are slower, so the deadlines are multiplied by this
 LOG_CHARACTERS = 4000  # the report keeps this much of the end of a failed part's output
@@ -86,20 +96,27 @@ def main() -> None:
     )
     parser.add_argument("--device", default="cuda", help="the device to test, such as cuda:1 (default: %(default)s)")
     parser.add_argument("--tiny", action="store_true", help="use tiny models, whose times say nothing about real speed")
+    for name, help_text in INPUTS.items():
+        parser.add_argument(_option(name), type=Path, metavar="PATH", help=help_text)
     parser.add_argument("--rows-of", help=argparse.SUPPRESS)  # the process of a part
     parser.add_argument("--seconds", type=float, default=0.0, help=argparse.SUPPRESS)
     args = parser.parse_args()
+    inputs = {name: getattr(args, name).absolute() for name in INPUTS if getattr(args, name)}
     if args.rows_of:
-        for row in rows_of(args.rows_of, args.device, args.tiny, args.seconds):
+        for row in rows_of(args.rows_of, args.device, args.tiny, args.seconds, **inputs):
             sys.stdout.write(json.dumps(row) + "\n")  # one write, because a child process may be printing too
         return
     for name in args.part or []:
         check_known(f"--part {name}", name, PARTS)
-    if not run_parts(args.part or list(PARTS), args.device, args.tiny, args.out):
+    if not run_parts(args.part or list(PARTS), args.device, args.tiny, args.out, **inputs):
         sys.exit(1)
 
 
-def run_parts(names: Sequence[str], device: str, tiny: bool, out: Path) -> bool:
+def _option(name: str) -> str:
+    return "--" + name.replace("_", "-")
+
+
+def run_parts(names: Sequence[str], device: str, tiny: bool, out: Path, **inputs: Path) -> bool:
     """Run the parts, and write the report into the folder `out` after each part.
 
     Returns whether all parts ran to their end and all checks passed.
@@ -113,7 +130,7 @@ def run_parts(names: Sequence[str], device: str, tiny: bool, out: Path) -> bool:
             deadline *= TINY_TIME_FACTOR
         seconds_left = max(0.0, deadline - (time.monotonic() - start))
         print(f"{title} (at most {seconds_left:.0f} s)", flush=True)
-        part_report = run_part(_part_command(name, device, tiny, seconds_left), seconds_left)
+        part_report = run_part(_part_command(name, device, tiny, seconds_left, inputs), seconds_left)
         print(part_text(part_report), flush=True)
 
         report["parts"].append({"name": name, "title": title} | part_report)
@@ -141,11 +158,13 @@ def _empty_report(planned_parts: int) -> dict[str, Any]:
     }
 
 
-def _part_command(name: str, device: str, tiny: bool, seconds: float) -> list[str]:
+def _part_command(name: str, device: str, tiny: bool, seconds: float, inputs: Mapping[str, Path]) -> list[str]:
     """Return the command that runs one part in a child process."""
     command = [sys.executable, "-m", MODULE, "--rows-of", name, "--device", device, "--seconds", f"{seconds:.0f}"]
     if tiny:
         command.append("--tiny")
+    for input_name, path in inputs.items():
+        command += [_option(input_name), str(path)]
     return command
 
 
@@ -194,12 +213,12 @@ def _run_with_time_limit(command: Sequence[str], seconds: float) -> tuple[list[s
         return output.read().splitlines(), code, timeout_message
 
 
-def rows_of(part: str, device: str, tiny: bool, seconds: float) -> Iterator[dict[str, Any]]:
+def rows_of(part: str, device: str, tiny: bool, seconds: float, **inputs: Path) -> Iterator[dict[str, Any]]:
     """Return the rows of a part, which has `seconds` to run. Its module is imported here, in the part's own process."""
     _, _, function_path = PARTS[part]
     module, function = function_path.split(".")
     rows_of_part = getattr(import_module(f"{MODULE}.{module}"), function)
-    return rows_of_part(part=part, device=device, tiny=tiny, seconds=seconds)
+    return rows_of_part(part=part, device=device, tiny=tiny, seconds=seconds, **inputs)
 
 
 def passed(part_report: Mapping[str, Any]) -> bool:

@@ -32,7 +32,11 @@ from pdmd.plan import METHODS
 from pdmd.run import Run
 from pdmd.sample import noise
 from pdmd.step import fresh_samples, update_critic, update_student
+from pdmd.teachers.interface import Lora
+from pdmd.teachers.runtime.compiling import COMPILER_OPTIONS
 from pdmd.teachers.runtime.embeddings import Embeddings
+from pdmd.teachers.runtime.fused_lora import MIN_SURVIVING_SHARE, fuse_adapters
+from pdmd.teachers.runtime.lora import adapt, product, switched
 from pdmd.teachers.sources.built_in import SHIPPED
 from pdmd.teachers.sources.model_source import find_planned
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder
@@ -97,8 +101,31 @@ def losses(device: str, tiny: bool, **_: object) -> Iterator[Measurement]:
 
 
 def compiled(device: str, **_: object) -> Iterator[Measurement]:
-    """Compare the losses of blocks that torch.compile has compiled with the CPU's. Compiling takes most of the time."""
+    """Check what torch.compile makes of a small LoRA update, and compare the losses of compiled blocks with the CPU's.
+
+    Compiling takes most of the time.
+    """
+    yield attempt("a small LoRA update survives", partial(_small_update_survives, device))
     yield against_cpu("dmd", "dmd", device, ("generator_steps=1", "image_every=0"), ("compile=true",))
+
+
+def _small_update_survives(device: str) -> Measurement:
+    """Check that a compiled layer keeps an adapter's output that is far below the rounding of the layer's own."""
+    rng = torch.Generator().manual_seed(0)
+    base = nn.Sequential(nn.Linear(512, 512, bias=False)).to(device, torch.bfloat16).requires_grad_(False)
+    adapter = adapt(base, Lora("student", rank=8, alpha=8, seed=0), targets="0")
+    fuse_adapters(base)
+    ((_, b),) = adapter.parts().values()
+    b.weight.data.copy_(1e-4 * torch.randn(b.weight.shape, generator=rng))
+    x = torch.randn(4096, 512, generator=rng).to(device, torch.bfloat16)
+    layer = torch.compile(lambda x: base(x).float(), options=COMPILER_OPTIONS)  # the cast invites a fusion
+    with torch.no_grad(), torch.autocast(x.device.type, torch.bfloat16):
+        without = layer(x)
+        with switched([base[0]], "student"):
+            change = layer(x) - without
+    true_change = x.float() @ product(*adapter.factors()["0"]).T
+    share = float((change * true_change).sum() / true_change.square().sum())
+    return {"share": share, "passed": share >= MIN_SURVIVING_SHARE}
 
 
 def two_processes(device: str, **_: object) -> Iterator[Measurement]:

@@ -66,7 +66,7 @@ def test_the_loss_trace_stays(wan_folder, plain, tmp_path, setting):
 def test_the_loss_trace_stays_when_compiled(wan_folder, tmp_path, monkeypatch, recipe):
     """Traced by torch.compile, forward and backward, but run by eager kernels: no C++ compiler is needed."""
     compiled = torch.nn.Module.compile
-    monkeypatch.setattr(torch.nn.Module, "compile", lambda net: compiled(net, backend="aot_eager"))
+    monkeypatch.setattr(torch.nn.Module, "compile", lambda net, **_: compiled(net, backend="aot_eager"))
     expected = torch.tensor(trace(wan_folder, tmp_path / "plain", *recipe))
     found = torch.tensor(trace(wan_folder, tmp_path / "run", "compile=true", *recipe))
     torch.testing.assert_close(found, expected, rtol=1e-3, atol=1e-7)

@@ -6,14 +6,11 @@ import pytest
 import torch
 
 from pdmd.errors import UserError
-from pdmd.teachers import Compute, load_teacher
+from pdmd.io.libraries.differences import cudnn_attention_fault
 from pdmd.teachers.students import pipeline_students
 from pdmd.train import loop, task
-from pdmd.train.preparing import kernel_faults, tuner
 from tests.support import stock_pipelines, tiny_pipelines
 from tests.support.short_settings import MIXTURE, TINY_OPTIONS
-from tests.support.simulation.card import card
-from tests.support.simulation.kernels import stand_in_kernels
 from tests.support.simulation.machine import Machine
 
 
@@ -61,27 +58,10 @@ def test_trying_to_save_writes_no_weights(kind: str, cli, wan_folder, tmp_path, 
     assert not [name for name in written if name.endswith(".safetensors")]
 
 
-def problems_of_trials(folder: Path, has_lora: bool) -> dict[str, str]:
-    """The variants that the tuner rules out on a card, each with the reason."""
-    with stand_in_kernels(), card(1e9):
-        teacher = load_teacher(str(folder), compute=Compute("bfloat16", device="cuda"))
-        trials = tuner.trials(teacher, teacher.encode(["a cross"]), has_lora)
-    return {trial.name: trial.problem for trial in trials if trial.problem}
-
-
-@pytest.mark.parametrize(("version", "ruled_out"), [(91002, 2), (91500, 2), (91501, 0)])
-def test_the_tuner_avoids_the_cudnn_that_torch_avoids(version: int, ruled_out: int, wan_folder, monkeypatch) -> None:
+@pytest.mark.parametrize(("version", "is_faulty"), [(91002, True), (91500, True), (91501, False)])
+def test_pdmd_avoids_the_cudnn_that_torch_avoids(version: int, is_faulty: bool, monkeypatch) -> None:
     monkeypatch.setattr(torch.backends.cudnn, "version", lambda: version)
-    problems = problems_of_trials(wan_folder, has_lora=False)
-    assert len(problems) == ruled_out
-    assert all("attention=cudnn" in name and "9.15.1" in problem for name, problem in problems.items())
-
-
-def test_the_tuner_compiles_no_lora_if_that_would_round_it_away(wan_folder, monkeypatch) -> None:
-    monkeypatch.setattr(kernel_faults, "compile_keeps_addmm_whole", lambda: False)
-    assert not problems_of_trials(wan_folder, has_lora=False)
-    ruled_out = problems_of_trials(wan_folder, has_lora=True)
-    assert list(ruled_out) == ["attention=torch compile=true", "attention=cudnn compile=true"]
+    assert ("9.15.1" in cudnn_attention_fault()) == is_faulty
 
 
 @pytest.mark.parametrize("dry_run", [[], ["--dry-run"]])

@@ -9,8 +9,6 @@ from unittest import mock
 import numpy as np
 import pytest
 import torch
-from torch.nn.functional import scaled_dot_product_attention
-from torch.overrides import TorchFunctionMode
 
 from pdmd.config import make_config
 from pdmd.distributed import processes
@@ -23,7 +21,6 @@ from pdmd.teachers.sources.pipeline_folder import PipelineFolder
 from pdmd.train.memory import estimate, sizes
 from pdmd.train.networks import start_weights
 from pdmd.train.preparation import prepare
-from pdmd.train.preparing import tuner
 from pdmd.train.saved_state.resume import with_changes
 from pdmd.train.trainers.run_trainer import RunTrainer
 from tests.support import stock_pipelines, tiny_pipelines
@@ -87,35 +84,6 @@ def test_start_from_copies_full_networks_off_the_device(wan_folder, monkeypatch)
     assert places == ["cpu", "cpu"]
     size = sizes.find_size(str(wan_folder))
     assert estimate.host_memory(size, config)["the weights of start_from"] == 3 * 4 * size.parameters
-
-
-class AttentionWithoutGradient(TorchFunctionMode):
-    def __torch_function__(self, func, types, args=(), kwargs=None):
-        output = func(*args, **kwargs or {})
-        return output.detach() if func is scaled_dot_product_attention else output
-
-
-@pytest.mark.parametrize("name", ["wan2.1", "qwen-image", "z-image", "flux2-klein"])
-def test_the_tuner_notices_a_kernel_without_a_gradient(tiny, monkeypatch, name):
-    def badly_compiled(call):
-        def run(*args, **kwargs):
-            with AttentionWithoutGradient():
-                return call(*args, **kwargs)
-
-        return run
-
-    monkeypatch.setattr(torch, "compile", badly_compiled)
-    teacher = load_teacher(str(tiny(name)))
-    assert tuner.trials(teacher, teacher.encode(["a cross"]))[1].problem == "its results differ"
-
-
-def test_the_tuner_tries_no_kernel_from_the_hub(wan_folder, monkeypatch):
-    """transformers brings the package `kernels`, so its presence does not show that the user wants their code."""
-    monkeypatch.setattr(tuner, "_timed", lambda *_: ([], 1.0))
-    with card(1e9):
-        teacher = load_teacher(str(wan_folder), compute=Compute(device="cuda"))
-        trials = tuner.trials(teacher, teacher.encode(["a cross"]))
-    assert {trial.compute.attention for trial in trials} == {"torch", "cudnn"}
 
 
 def test_a_resumed_run_keeps_the_users_flash3_and_changes_nothing_else(tmp_path):

@@ -19,6 +19,7 @@ from typing import TYPE_CHECKING, Any
 from pdmd.commands.training.request import Job, warn_on_rank_0
 from pdmd.errors import UserError
 from pdmd.io.console.once import log_once_per_command
+from pdmd.io.libraries.differences import cudnn_attention_fault
 from pdmd.io.libraries.requirements import require
 from pdmd.teachers import MIXTURE, MODULE, PIPELINE, check_device
 from pdmd.teachers.device_advice import advise_on_device
@@ -39,14 +40,14 @@ MOST_INITIAL_SHARE = 0.5
 class Checked:
     """What `before_loading` has decided.
 
-    config   the settings, adjusted to the teacher and to this machine
-    size     the teacher's bytes and operations, or None if they are not known
-    to_tune  which of `attention` and `compile` to choose by timing; none unless the run is long enough for that
+    config          the settings, adjusted to the teacher and to this machine
+    size            the teacher's bytes and operations, or None if they are not known
+    should_compile  whether to try torch.compile once the teacher is loaded
     """
 
     config: Config
     size: Size | None
-    to_tune: frozenset[str]
+    should_compile: bool
 
 
 def check_new_run(choice: Choice, find_lora: Callable[[str], Path | None]) -> None:
@@ -54,13 +55,10 @@ def check_new_run(choice: Choice, find_lora: Callable[[str], Path | None]) -> No
 
     A stored run is not checked again, so that it resumes with its own settings. `find_lora` returns a LoRA's file.
     """
-    from pdmd.train.networks import has_lora
-    from pdmd.train.preparing.kernel_faults import kernel_faults
-
     config = choice.config
     _check_ema(config)
-    for fault in kernel_faults(config.compute, has_lora(config)):
-        raise UserError(f"{fault.setting} is not safe here: {fault.reason}; upgrade torch, or leave it out")
+    if fault := _attention_fault(config):
+        raise UserError(f"attention=cudnn is not safe here: {fault}; upgrade torch, or leave it out")
     if config.lora_files and choice.recipe.teacher.kind == PIPELINE:
         from pdmd.train.preparing.teacher_loras import check_teacher_loras
 
@@ -105,8 +103,8 @@ def before_loading(job: Job, config: Config, source: ModelSource, is_new: bool, 
         _show_costs(job, config, source, size)
 
     # Can it be faster? A run of an hour or more gets two speed-ups, on which all ranks must agree:
-    # 1. Tuning: the attention backends are timed, to use the fastest.
-    # 2. `keep_attention`: gradient checkpointing keeps the output of attention, if every rank has the memory for it.
+    # 1. `keep_attention`: gradient checkpointing keeps the output of attention, if every rank has the memory for it.
+    # 2. `compile`: the blocks are compiled on a GPU. That does not work with context parallelism.
     is_worth_tuning = bool(is_new and size and config.tune and advice.long_run_seconds(size, config))
     should_tune = processes.broadcast(is_worth_tuning)
     if should_tune and size and "keep_attention" not in stated:
@@ -114,8 +112,8 @@ def before_loading(job: Job, config: Config, source: ModelSource, is_new: bool, 
         if not some_rank_declines:
             config = replace(config, keep_attention=True)
             job.log("there is room to keep attention's output: training with keep_attention=true")
-    to_tune = frozenset({"attention", "compile"} - stated if should_tune else ())
-    return Checked(config, size, to_tune)
+    can_compile = config.device.startswith("cuda") and config.context == 1 and not config.compile
+    return Checked(config, size, should_compile=should_tune and can_compile and "compile" not in stated)
 
 
 def after_loading(job: Job, task: Task, source: ModelSource, checked: Checked, is_new: bool) -> None:
@@ -193,8 +191,6 @@ def _check_settings(config: Config, source: ModelSource) -> None:
     from pdmd.config import Config
     from pdmd.config.recipes.module import check_module_settings
     from pdmd.distributed import processes
-    from pdmd.train.networks import has_lora
-    from pdmd.train.preparing.kernel_faults import kernel_faults
 
     check_device(config.device)
     processes.check_own_device(config.device)
@@ -202,11 +198,17 @@ def _check_settings(config: Config, source: ModelSource) -> None:
         require("context")
     if config.attention != "torch":
         require("attention")
-    for fault in kernel_faults(config.compute, has_lora(config)):  # only a resumed run has any
-        log_once_per_command(f"{fault.setting} is not safe here: {fault.reason}; upgrade torch, or change that setting")
+    if fault := _attention_fault(config):  # only a resumed run has one
+        log_once_per_command(f"attention=cudnn is not safe here: {fault}; upgrade torch, or change that setting")
     if source.module:
         check_module_settings(source.module, vars(config), vars(Config()))
     _warn_of_distilled_teacher(config, source)
+
+
+def _attention_fault(config: Config) -> str:
+    """Return why the run's attention backend is unsafe on this machine, or "" if it is safe."""
+    uses_cudnn = config.attention == "cudnn" and config.device.startswith("cuda")
+    return cudnn_attention_fault() if uses_cudnn else ""
 
 
 def _warn_of_distilled_teacher(config: Config, source: ModelSource) -> None:

@@ -172,14 +172,18 @@ def cpu_has_bfloat16() -> bool:
     return bool(features.get("avx512_bf16") or features.get("amx_bf16"))
 
 
-def compile_keeps_addmm_whole() -> bool:
-    """Return whether torch.compile leaves an `addmm` in bfloat16 as one operation, which rounds once. torch 2.13 does.
+def cudnn_attention_fault() -> str:
+    """Return why cuDNN's attention is unsafe with this torch, or "" if it is safe.
 
-    On a GPU, torch 2.10 may split it into a product and a sum. The option that prevents this tells the two apart.
+    torch itself prefers cuDNN's attention only from 9.15.1 on (`check_prefer_cudnn_attention` in its sdp_utils.cpp).
     """
-    from torch._inductor import config
+    import torch
 
-    return bool(getattr(config, "keep_addmm_fused_for_half_dtypes", False))
+    version = torch.backends.cudnn.version()
+    if not version or version >= 91501:
+        return ""
+    dotted = f"{version // 10000}.{version // 100 % 100}.{version % 100}"
+    return f"cuDNN {dotted} has a fault at lengths that 128 does not divide (fixed in 9.15.1)"
 
 
 # PyAV

@@ -106,6 +106,14 @@ class PipelineModel:
                 raise OptionError(f"{self.name} has {len(levels)} {name}, but takes {steps} steps; remove either")
 
     @property
+    def denoisers(self) -> list[nn.Module]:
+        return denoisers(self.pipeline)
+
+    @property
+    def autoencoder(self) -> Any:
+        return getattr(self.pipeline, "vae", None)
+
+    @property
     def negative_prompt(self) -> str:
         return self.settings.negative_prompt
 
@@ -201,7 +209,7 @@ class PipelineModel:
         After the first sample, raise UserError if the pipeline has not followed a setting. Only a call shows that.
         """
         scheduler = getattr(self.pipeline, "scheduler", None)
-        meter = Meter(denoisers(self.pipeline), scheduler, stopwatch)
+        meter = Meter(self.denoisers, scheduler, stopwatch)
         with meter.one_sample():
             yield
         is_first = self.schedule is None

@@ -68,8 +68,6 @@ class PipelineTeacher(Runner):
     attributes that have no default, and implements `defaults`, `embed` and `velocity`.
     """
 
-    #: Training may time one block of the network to choose the fastest attention backend.
-    tunable = True
     #: The family's name in identities.
     family: ClassVar[str]
     #: Its pipeline class in diffusers.

@@ -4,6 +4,7 @@ Open runner.py first.
 
 runner.py                  calls networks: picks the expert for a noise level, sets the precision, offloads idle ones
 gradient_checkpointing.py  gradient checkpointing that recomputes each block with the right LoRA adapter
+compiling.py               compiles the blocks of a network, and checks that they still compute the same
 lora.py                    keeps several LoRA adapters on one frozen transformer, and merges LoRAs into weights
 fused_lora.py              adds an adapter's output before it is rounded to bfloat16
 embeddings.py              caches prompt embeddings on disk, and loads text encoders

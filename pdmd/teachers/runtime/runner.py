@@ -26,6 +26,7 @@ from pdmd.distributed import processes, sharding
 from pdmd.errors import OptionError, UserError, first_line
 from pdmd.plan import expert_at
 from pdmd.teachers.interface import Compute, Lora, Teacher
+from pdmd.teachers.runtime.compiling import compile_blocks
 from pdmd.teachers.runtime.gradient_checkpointing import checkpoint_blocks
 from pdmd.teachers.runtime.lora import adapt, adapters_of, base_of, copy_without_adapters, remove
 
@@ -40,8 +41,6 @@ ATTENTION = {"cudnn": "_native_cudnn", "flash3": "_flash_3_hub"}
 WITHOUT_MASKS = ("WanTransformer3DModel", "FluxTransformer2DModel", "Flux2Transformer2DModel")
 #: In sampling, weights may fill this share of a GPU. Networks that do not fit are offloaded while they are idle.
 WEIGHTS_ON_GPU = 0.85
-#: The most traces that torch.compile keeps for a block.
-RECOMPILE_LIMIT = 64
 
 
 class Runner(Teacher):
@@ -120,7 +119,7 @@ class Runner(Teacher):
         if self.compute.checkpointing:
             checkpoint_blocks(net, self.compute.keep_attention)
         if self.compute.compile:
-            _compile_blocks(net)
+            compile_blocks(net)
         return net
 
     def keep_on_device(self, nets: Sequence[nn.Module], others: Sequence[nn.Module], t: float | None = None) -> None:
@@ -386,7 +385,7 @@ def offloaded(nets: Sequence[nn.Module], device: torch.device, keep_cpu_copy: bo
             move(net, device, keep_cpu_copy)
 
 
-# Attention backends and compilation
+# Attention backends
 
 
 def attention_processors(net: nn.Module) -> list[Any]:
@@ -414,12 +413,3 @@ def _set_attention_backend(net: Any, attention: str, device: torch.device) -> No
             net.set_attention_backend(ATTENTION[attention])
     except (RuntimeError, ValueError, ImportError, OSError) as error:
         raise UserError(f"attention={attention} cannot be used here: {first_line(error)}") from error
-
-
-def _compile_blocks(net: Any) -> None:
-    # Each adapter and phase needs a separate trace. Past torch's default limit of 8, a block would run uncompiled.
-    torch._dynamo.config.recompile_limit = RECOMPILE_LIMIT
-    # Gradient checkpointing must recompute a block with the graph that its forward pass ran. That holds only if Dynamo
-    # does not reorder its graphs by their last use (PyTorch's issue 166926).
-    torch._C._dynamo.eval_frame._set_lru_cache(False)
-    net.compile_repeated_blocks()

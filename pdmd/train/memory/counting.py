@@ -65,6 +65,7 @@ class Counts:
     between_blocks   the elements of all blocks' outputs, which gradient checkpointing keeps
     encoding         the peak bytes of activations while a prompt is encoded
     decoding         the peak bytes of activations while the sample is decoded
+    decoding_flops   the FLOPs of decoding it
     prompt           the elements of an encoded prompt
     """
 
@@ -78,6 +79,7 @@ class Counts:
     between_blocks: int
     encoding: float
     decoding: float
+    decoding_flops: float
     prompt: int
 
 
@@ -111,14 +113,15 @@ def _count_stock(teacher: StockTeacher, counter: Weightless) -> Counts:
     loop, example = surveyed.unguided, surveyed.example
     latent = torch.zeros(1, *loop.latent_shape)
     encoding = counter.peak_of(lambda: loop.record(example.prompt, example.image))  # `record` runs the encoders
-    decoding = counter.peak_of(lambda: loop.decode(latent, example))
+    decoding, decoding_flops = counter.cost_of(lambda: loop.decode(latent, example))
     if decoding > MOST_UNTILED_BYTES and enable_tiles(teacher.pipeline.vae):
-        decoding = counter.peak_of(lambda: loop.decode(latent, example))
+        decoding, decoding_flops = counter.cost_of(lambda: loop.decode(latent, example))
     pass_counts = _count_forward(counter, net, lambda: loop.model_output(net, latent, torch.tensor([0.5]), example))
     prompt_elements = _elements(example.recordings[loop.name])
     is_guided = surveyed.guided.passes > 1
     latent_elements = math.prod(surveyed.guided.latent_shape)
-    return Counts(surveyed.settings, latent_elements, is_guided, *pass_counts, encoding, decoding, prompt_elements)
+    around_pass = encoding, decoding, decoding_flops, prompt_elements
+    return Counts(surveyed.settings, latent_elements, is_guided, *pass_counts, *around_pass)
 
 
 def _count_family(teacher: PipelineTeacher, counter: Weightless) -> Counts:
@@ -130,11 +133,12 @@ def _count_family(teacher: PipelineTeacher, counter: Weightless) -> Counts:
     with without_logged_warnings():  # pipelines warn that they cut the prompt
         encoding = counter.peak_of(lambda: conds.append(teacher.encode(["a " * teacher.length], images)))
     (cond,) = conds
-    decoding = counter.peak_of(lambda: teacher.run_decoder(latent))
+    decoding, decoding_flops = counter.cost_of(lambda: teacher.run_decoder(latent))
     pass_counts = _count_forward(counter, net, lambda: teacher.velocity(net, latent, torch.tensor([0.5]), cond))
     prompt_elements = _elements([cond, getattr(cond, "__dict__", None)])  # `cond` is a tensor, or holds tensors
     is_guided = teacher.calls_at(1.0) > 1  # the passes of a step at noise level 1; guidance takes two
-    return Counts(teacher.settings, latent.numel(), is_guided, *pass_counts, encoding, decoding, prompt_elements)
+    around_pass = encoding, decoding, decoding_flops, prompt_elements
+    return Counts(teacher.settings, latent.numel(), is_guided, *pass_counts, *around_pass)
 
 
 def _elements(tree: Any) -> int:
@@ -264,6 +268,12 @@ class Weightless(TorchDispatchMode):
         self.peak = max(earlier_peak, self.peak)
         return taken
 
+    def cost_of(self, run: Callable[[], object]) -> tuple[int, int]:
+        """Call a function, and return its `peak_of` and its FLOPs without attention."""
+        flops_before = self.flops
+        peak = self.peak_of(run)
+        return peak, self.flops - flops_before
+
 
 def _layout(x: Tensor) -> Layout:
     return x.shape, x.stride(), x.dtype
@@ -320,7 +330,7 @@ class _CountedOnce:
     """Replaces a network's `forward`, and really runs it only once for each shape of its arguments.
 
     This saves time, because an autoencoder calls its networks for each of hundreds of tiles. A later call with the same
-    shapes is counted with the same peak memory, and gets empty tensors of the right shapes.
+    shapes is counted with the same peak memory and FLOPs, and gets empty tensors of the right shapes.
 
     A call may also change its arguments: Wan's autoencoder passes lists, in which the network caches frames for the
     next call. So a later call also fills those lists with empty tensors, of the shapes that the first call left there.
@@ -329,8 +339,8 @@ class _CountedOnce:
     def __init__(self, net: nn.Module, counter: Weightless) -> None:
         # `weight` serves only to make new tensors on the network's device.
         self.forward, self.weight, self.counter = net.forward, next(net.parameters()), counter
-        #: The shapes of a call's arguments -> (its peak bytes, the specs of its result and of its lists afterwards).
-        self.calls: dict[str, tuple[int, Any]] = {}
+        #: The shapes of a call's arguments -> (its peak bytes, its FLOPs, the specs of its result and of its lists).
+        self.calls: dict[str, tuple[int, int, Any]] = {}
 
     def __call__(self, x: Tensor, *args: Any, **kwargs: Any) -> Any:
         if not x.is_meta:  # drop the values: CogVideoX's decoder would really enlarge them to the size of the clip
@@ -340,13 +350,14 @@ class _CountedOnce:
         if key in self.calls:
             return self._replay(key, lists)
         results = []
-        peak = self.counter.peak_of(lambda: results.append(self.forward(x, *args, **kwargs)))
-        self.calls[key] = peak, tree_map_only(Tensor, _spec_of, (results[0], lists))
+        peak, flops = self.counter.cost_of(lambda: results.append(self.forward(x, *args, **kwargs)))
+        self.calls[key] = peak, flops, tree_map_only(Tensor, _spec_of, (results[0], lists))
         return results[0]
 
     def _replay(self, key: str, lists: list[list[Any]]) -> Any:
-        """Count the peak of an earlier call again, refill the `lists` as it did, and return a result like its own."""
-        peak, specs = self.calls[key]
+        """Count the cost of an earlier call again, refill the `lists` as it did, and return a result like its own."""
+        peak, flops, specs = self.calls[key]
+        self.counter.flops += flops
         self.counter.peak = max(self.counter.peak, self.counter.live + peak)
         for argument in lists:
             argument.clear()  # before new tensors are made, so that old and new entries are not counted together

@@ -11,6 +11,9 @@ from pdmd.teachers.sources.sampling import uses_guidance
 from pdmd.train.memory.machine import HOUR, SHORT_RUN_FLOPS, duration, speed
 from pdmd.train.memory.sizes import Size, read_size
 
+#: Sampling that takes at least this many seconds is tuned. Compiling then costs less time than it saves.
+LONG_JOB_SECONDS = 180
+
 
 def network_calls(steps: int, guidance: Guidance, has_cfg: bool = True) -> int:
     """Return the number of network calls (NFE) for one sample.
@@ -30,26 +33,37 @@ def sample_flops(size: Size, calls: int, frames: int | None) -> float:
     return calls * size.forward_flops(latent_frames / usual_latent_frames)
 
 
-@ordinary_modes()
 def outlook(model: Any, samples: int, frames: int | None) -> str:
     """Return a line with the estimated time for this many samples, if they take more than an hour.
 
     The line is empty for shorter work, and for models that pdmd did not load. `frames` is the length of each clip, and
     None stands for the model's default.
     """
+    seconds = _seconds_of(model, samples, frames)
+    if seconds < HOUR:
+        return ""
+    device = model.identity.get("device", "cpu")
+    return f"takes:  about {duration(seconds)} on {device} for {samples:,} samples of {visible(model.name)}"
+
+
+def is_worth_tuning(model: Any, samples: int, frames: int | None) -> bool:
+    """Return whether a model is on a GPU, and takes long enough for these samples to repay the compiler."""
+    is_on_gpu = hasattr(model, "denoisers") and model.device.type == "cuda"
+    return is_on_gpu and _seconds_of(model, samples, frames) >= LONG_JOB_SECONDS
+
+
+@ordinary_modes()
+def _seconds_of(model: Any, samples: int, frames: int | None) -> float:
+    """Return the estimated seconds for this many samples; 0 if the work is tiny, or the model's size is not known."""
     size = _size_of(model)
     if size is None:
-        return ""
+        return 0.0
     identity = model.identity
     calls = network_calls(identity["steps"], identity["guidance"], size.guided)
     flops = samples * sample_flops(size, calls, frames)
-    device = identity.get("device", "cpu")
     if flops < SHORT_RUN_FLOPS:  # any device does this within an hour, so its speed need not be measured
-        return ""
-    seconds = flops / speed(device, identity.get("dtype", "float32"))
-    if seconds < HOUR:
-        return ""
-    return f"takes:  about {duration(seconds)} on {device} for {samples:,} samples of {visible(model.name)}"
+        return 0.0
+    return flops / speed(identity.get("device", "cpu"), identity.get("dtype", "float32"))
 
 
 def _size_of(model: Any) -> Size | None:

@@ -46,6 +46,9 @@ PROMPT_TOKENS = 512
 #: with a `patch_size`. They were measured on the GPU that the tests simulate.
 DECODER_BYTES = {"AutoencoderKLWan": 213, "AutoencoderKLQwenImage": 72}
 DECODER_BYTES_DEFAULT, DECODER_BYTES_PATCHED = 24, 90
+#: Decoding takes this many FLOPs for each pixel of a clip, times the square of those channels. They were counted.
+DECODER_FLOPS = {"AutoencoderKLWan": 924, "AutoencoderKLQwenImage": 1209}
+DECODER_FLOPS_DEFAULT, DECODER_FLOPS_PATCHED = 610, 281
 #: The memory for encoding the first frame of image-to-video, as a share of the memory for decoding. The first share
 #: applies if the frame is encoded with grey frames after it, and the second if it is encoded by itself.
 ENCODER_SHARE, ENCODER_SHARE_ONE_FRAME = 0.7, 0.085
@@ -102,6 +105,7 @@ class Size:
     encoder: int = 0  # parameters of the text encoder
     autoencoder: int = 0  # parameters of the autoencoder
     decoding: float = 0  # bytes for decoding a sample
+    decoding_flops: float = 0  # of decoding a sample
     first_frame: float = 0  # bytes for encoding a first frame
     pixels: int = 0  # of a clip
     domain: str = ""  # what its prompts are about: "open", or the name of a toy world
@@ -249,7 +253,8 @@ def size_by_formulas(blueprint: Blueprint, overrides: Mapping[str, Any] | None =
     tokens = math.prod(latent_shape[1:]) // 4  # a token is a patch of 2 x 2
     text_elements = PROMPT_TOKENS * config[family.text_width]
     frame_pixels = math.prod(latent_shape[-2:]) * (vae_config.get("scale_factor_spatial") or 8) ** 2
-    decoding = frame_pixels * decoder_bytes_per_pixel(vae_config)
+    bytes_per_pixel, flops_per_pixel = decoder_cost_per_pixel(vae_config)
+    decoding = frame_pixels * bytes_per_pixel
 
     first_frame_latent, first_frame_bytes, level_bytes = 0, 0.0, 0
     if family.first_frames and blueprint.options.get("expand_timesteps"):
@@ -292,6 +297,7 @@ def size_by_formulas(blueprint: Blueprint, overrides: Mapping[str, Any] | None =
         encoder=count_parameters(encoder),
         autoencoder=count_parameters(autoencoder),
         decoding=decoding,
+        decoding_flops=settings.frames * frame_pixels * flops_per_pixel,
         first_frame=first_frame_bytes,
         pixels=settings.frames * settings.height * settings.width,
         domain=settings.domain,
@@ -340,12 +346,15 @@ def _frames_per_latent(vae: Any) -> int:
     return int(stated.get("temporal_compression_ratio") or stated.get("scale_factor_temporal") or FRAMES_PER_LATENT)
 
 
-def decoder_bytes_per_pixel(vae: Mapping[str, Any]) -> float:
-    """Return the bytes that an autoencoder with the configuration `vae` takes for each pixel of a decoded frame."""
+def decoder_cost_per_pixel(vae: Mapping[str, Any]) -> tuple[float, float]:
+    """Return the bytes and the FLOPs that an autoencoder with the configuration `vae` takes for a decoded pixel."""
     if vae.get("patch_size") and "base_dim" in vae:
-        return float(DECODER_BYTES_PATCHED * (vae.get("decoder_base_dim") or vae["base_dim"]))
+        channels = vae.get("decoder_base_dim") or vae["base_dim"]
+        return DECODER_BYTES_PATCHED * channels, DECODER_FLOPS_PATCHED * channels**2
     channels = vae["block_out_channels"][0] if "block_out_channels" in vae else vae.get("base_dim", 96)
-    return float(DECODER_BYTES.get(vae["_class_name"], DECODER_BYTES_DEFAULT) * channels)
+    class_name = vae["_class_name"]
+    bytes_per_channel = DECODER_BYTES.get(class_name, DECODER_BYTES_DEFAULT)
+    return bytes_per_channel * channels, DECODER_FLOPS.get(class_name, DECODER_FLOPS_DEFAULT) * channels**2
 
 
 def counted_size(teacher: PipelineTeacher, counts: Counts) -> Size:
@@ -386,6 +395,7 @@ def counted_size(teacher: PipelineTeacher, counts: Counts) -> Size:
         encoder=sum(count_parameters(getattr(teacher.pipeline, part)) for part in teacher.encoders),
         autoencoder=count_parameters(teacher.pipeline.vae),
         decoding=counts.decoding,
+        decoding_flops=counts.decoding_flops,
         first_frame=counts.encoding if takes_image else 0.0,
         pixels=settings.frames * settings.height * settings.width,
         domain=settings.domain,

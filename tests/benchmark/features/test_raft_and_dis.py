@@ -10,6 +10,7 @@ import pytest
 import torch
 from matplotlib import cbook
 from PIL import Image
+from torchvision.models.optical_flow.raft import CorrBlock
 
 from pdmd.benchmark.features import estimators
 from pdmd.benchmark.features import raft as raft_module
@@ -169,7 +170,7 @@ def test_each_frame_goes_to_the_gpu_once_as_bytes(weights, monkeypatch) -> None:
         before = gpu.uploaded
         on_gpu = [pair.padded for pair in raft.pairs(video, 2)]
         assert gpu.uploaded - before == pytest.approx(video.nbytes, rel=0.02)  # and torchvision's small grids
-    np.testing.assert_array_equal(on_gpu, on_cpu)
+    assert np.linalg.norm(np.subtract(on_gpu, on_cpu)) < 0.01 * np.linalg.norm(on_cpu)  # the GPU has float16
 
 
 def test_rafts_input_is_rounded_as_in_its_own_code() -> None:
@@ -177,21 +178,12 @@ def test_rafts_input_is_rounded_as_in_its_own_code() -> None:
     assert torch.equal(raft_module.prepared(levels), 2 * (levels.permute(0, 3, 1, 2).float() / 255.0) - 1.0)
 
 
-def test_cudnn_gets_no_batch_beyond_its_limit_and_the_flow_is_the_same(random_weights, monkeypatch) -> None:
-    network, by_cudnn, grid_sample = Raft(random_weights("raft")), [], torch.nn.functional.grid_sample
-    frames = np.random.default_rng(0).integers(0, 256, (3, 128, 128, 3), np.uint8)
-
-    def noting(x, *arguments, **options):
-        by_cudnn.append(len(x) * torch.backends.cudnn.enabled)
-        return grid_sample(x, *arguments, **options)
-
-    monkeypatch.setattr(torch.nn.functional, "grid_sample", noting)
-    monkeypatch.setattr(raft_module, "ITERATIONS", 1)
-    expected = [pair.flow for pair in network.pairs(frames)]
-    assert set(by_cudnn) == {2 * 16 * 16}
-    for limit in 2 * 16 * 16, 100:  # at 100, a single pair is too large
-        by_cudnn.clear()
-        monkeypatch.setattr(raft_module, "CUDNN_BATCH", limit)
-        assert np.array_equal([pair.flow for pair in network.pairs(frames)], expected)
-        assert set(by_cudnn) == {0}
-    assert torch.backends.cudnn.enabled
+def test_correlations_are_read_as_by_torchvision() -> None:
+    """The positions reach beyond the frame, and the sides are odd, so that pooling drops a row and a column."""
+    rng = torch.Generator().manual_seed(0)
+    features0, features1 = torch.randn(2, 2, 8, 17, 21, generator=rng)
+    x = 30 * torch.rand(2, 2, 17, 21, generator=rng) - 5
+    reference = CorrBlock()
+    reference.build_pyramid(features0, features1)
+    values = raft_module.Correlations.between(features0, features1).around(x, torch.float32)
+    torch.testing.assert_close(values, reference.index_pyramid(x), atol=1e-4, rtol=0)

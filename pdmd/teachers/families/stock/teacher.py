@@ -72,7 +72,6 @@ class StockTeacher(PipelineTeacher):
     """A teacher whose pipeline computes its velocities. It can run only after `check_parity`."""
 
     family = "stock"
-    tunable = False  # for an unknown network, timing one block does not show which attention backend is best
     has_fixed_size = True
     stock_dtype = "torch.bfloat16"
     #: `check_parity` sets these two: the survey for clips of the teacher's own length, and the encoder of prompts.
