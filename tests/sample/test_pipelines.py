@@ -139,7 +139,7 @@ def test_only_one_model_is_in_memory(sd, bench, tmp_path, monkeypatch):
         return pipeline
 
     monkeypatch.setattr(pipeline_loader, "whole_pipeline", read_and_watch)
-    folders = [write_settings(tmp_path / f"sd-{steps}", base=str(sd), steps=steps) for steps in (1, 2)]
+    folders = [write_settings(tmp_path / f"sd-{steps}", base=str(sd), steps=steps) for steps in (2, 1)]
     gc.disable()  # the benchmark must not wait for the collector
     try:
         bench("diversity", *(f"--model={folder}" for folder in folders))

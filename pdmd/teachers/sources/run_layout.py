@@ -59,7 +59,9 @@ def names_checkpoint(name: str) -> bool:
 
 def check_is_finished(name: str) -> None:
     """Raise UserError for a run that has only checkpoints. Its later experts may not have been trained at all."""
-    if names_checkpoint(name) and not CHECKPOINT_NAME.fullmatch(Path(name).name):
+    path = Path(name).absolute()
+    is_of_finished_run = path.name == CHECKPOINTS and has_student(path.parent / STUDENT)
+    if names_checkpoint(name) and not CHECKPOINT_NAME.fullmatch(path.name) and not is_of_finished_run:
         raise UserError(
             f"{name} is not a finished student; finish the run with pdmd train --resume, or name a checkpoint, such as "
             f"{newest_checkpoint(Path(name))}"
