@@ -21,7 +21,7 @@ from pdmd.benchmark.render.comparison_reporter import ComparisonReporter
 from pdmd.benchmark.render.formats.reporter import Medium
 from pdmd.benchmark.render.wording.next_step import advised_seeds, next_step
 from pdmd.benchmark.results import embeddings
-from pdmd.benchmark.results.schema import Result
+from pdmd.benchmark.results.schema import Result, load
 from pdmd.benchmark.samples.rounds import Round
 from pdmd.media import read_video, write_png
 from tests.support import wording
@@ -140,6 +140,16 @@ def test_a_pass_names_the_students_unreadable_files_in_its_headline() -> None:
     comparison = compare()
     assert comparison.passed
     assert "1 of 24 images cannot be read (cat_seed3.png)" in comparison.summary[0]
+
+
+def test_a_folder_with_a_part_of_the_suites_prompts_has_lost_no_rows() -> None:
+    for side in "base", "student":
+        shutil.rmtree(side)
+        for prompt, seed in np.ndindex(6, 3):
+            write_png(Path(side, f"d{prompt + 1:02}_seed{seed}.png"), picture(prompt, seed))
+    comparison = compare()
+    assert load(Path("out/base/result.json")).expected == 21
+    assert comparison.passed
 
 
 def test_a_prompt_without_a_readable_sample_does_not_pass() -> None:
