@@ -183,7 +183,8 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None, marks: 
         from .benching.dry_run.plan_lines import plan_lines
 
         planned: list[Any] = [model.load() for model in models]  # stand-ins without weights
-        for line in plan_lines(planned, [request.suite for request in requests], options.dtype or "bfloat16"):
+        planned_suites = [request.suite for request in requests]
+        for line in plan_lines(planned, planned_suites, options.dtype or "bfloat16"):
             print(line)
         print_cost(options, requests, models)
         return Measured({}, [])

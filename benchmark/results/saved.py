@@ -136,7 +136,7 @@ class SavedResult:
         stored = self.stored or self
         result = stored.result
         seeds = 1 if result.made.model.is_media else len(result.made.suite.seeds)  # a folder may have any number
-        # `expected` also counts the suite's prompts of which a folder has no sample.
+        # A folder may cover only some of the suite's prompts, and `result.expected` counts them all.
         measured_prompts = max((metric.n for metric in result.metrics), default=0)
         return result.has_prompts and len(stored.items) < measured_prompts * seeds
 

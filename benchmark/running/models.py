@@ -98,7 +98,10 @@ def sampled_seeds(folder: Path) -> list[int]:
     readable result."""
     try:
         saved = read_saved(folder)
-        return [sum(saved.file_of(row).is_file() for row in rows) for rows in saved.by_prompt.values()]
+        counts = []
+        for rows in saved.by_prompt.values():
+            counts.append(sum(saved.file_of(row).is_file() for row in rows))
+        return counts
     except UserError:
         return []
 

@@ -210,9 +210,9 @@ class Config:
     #: H100, and Wan or FLUX. It downloads its code from the Hugging Face hub. With transformers before 5.25, it also
     #: needs `pip install kernels`.
     attention: Literal["torch", "cudnn", "flash3"] = "torch"
-    #: Whether a run of more than an hour chooses `attention`, `compile` and `keep_attention` for speed. It leaves
-    #: those of the three that you set as they are. It chooses neither of the first two for an unmodified pipeline, or
-    #: with `context` above 1.
+    #: Whether a run of more than an hour chooses `attention`, `compile` and `keep_attention` for speed. It keeps any
+    #: value that you set. For an unmodified pipeline, or with `context` above 1, set `attention` and `compile`
+    #: yourself.
     tune: bool = True
     #: Where to train: `cpu`, `cuda`, or a particular GPU such as `cuda:1`. `mps` and `xpu` are accepted too, but
     #: untested. `--device` sets this setting too.

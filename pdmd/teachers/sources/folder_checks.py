@@ -173,7 +173,8 @@ def _check_no_adapter(paths: Sequence[Path]) -> None:
     from safetensors import SafetensorError  # an installation only for `pdmd compare` lacks this package
 
     with suppress(OSError, SafetensorError):
-        if wrapped := [name for name in tensor_files(paths) if ".base_layer." in name]:  # PEFT's name for them
+        wrapped = [name for name in tensor_files(paths) if ".base_layer." in name]  # PEFT's name for such layers
+        if wrapped:
             raise UserError(
                 f"{paths[0].parent} was saved with the layers of a LoRA adapter ({first_and_count(wrapped)}); call "
                 "fuse_lora and then unload_lora_weights before you save the model"
