@@ -221,7 +221,7 @@ class Config:
     # == Optimisers (AdamW) ==
     # The student and the critic each have an AdamW optimiser, with no weight decay and with the gradient's norm clipped
     # at 1. Begin with the default learning rates, which pdmd adapts to your teacher. They follow public recipes, and we
-    # have tested them only on toys. If you set a rate, pdmd uses exactly that rate, in a new or a resumed run.
+    # have tested them only on toys. A rate that you set is not adapted, in a new or a resumed run.
 
     #: The student's learning rate. [Troubleshoot a student](symptoms.md) says when to change it. If you switch the
     #: student from `lora` to `full`, the default is divided by 10. `lr_width` scales the default, to 1.8e-4 for
