@@ -25,13 +25,7 @@ from .judging.distributions import coverage_of, distance_to_base
 from .judging.evidence import Check, MeasuredGate, TooEarly, UnmeasuredGate, gate_check
 from .judging.first_baseline import gates_for_first_baseline, with_checks_against_first, without_first
 from .judging.gate_files import Gates, default_gates, for_small_frames, gates_in
-from .judging.gate_fit import (
-    check_gates,
-    gates_for,
-    unjudged_gates,
-    without_needless_subject_gates,
-    without_other_versions,
-)
+from .judging.gate_fit import fitted_gates, gates_for, unjudged_gates
 from .judging.gates import decide, decide_speed
 from .judging.inflated_values import mark_inflated
 from .judging.not_judged import check_lost_parts, check_not_judged
@@ -90,9 +84,7 @@ def judge_strictly(aligned: Aligned, gates: Gates | None = None, ballots: Ballot
 def apply_rules(aligned: Aligned, gates: Gates) -> Comparison:
     """Apply all rules, and return the comparison with their checks. The worst check is the comparison's `verdict`."""
     results = aligned.results
-    gates = without_other_versions(gates, results)
-    check_gates(gates, results)
-    gates = without_needless_subject_gates(gates, aligned)  # no gate on a subject's motion if the base has none to lose
+    gates = fitted_gates(gates, aligned)
     damage = check_damage(results, gates)  # looks for damage in each sample, against the base's sample for its prompt
     camera = camera_change(aligned, gates.level)
     subject_doubt = doubt_about_subjects(aligned, camera, gates.level)
