@@ -8,9 +8,11 @@ import sys
 
 import pytest
 
+from pdmd.io.checksums import json_sha256
 from pdmd.io.user_code.python_file import function_in
 from pdmd.sample import load_model
 from pdmd.train.trainers.own_trainer import code_sha256
+from pdmd.trainer import Trainer
 from tests.support.short_settings import MIXTURE
 
 WITH_WORKERS = """
@@ -104,6 +106,16 @@ def test_a_classes_hints_do_not_count_as_a_method(tmp_path) -> None:
     assert len(checksums) == 1
 
 
+def test_a_trainers_attributes_count_whatever_the_order_of_their_sets() -> None:
+    def checksum(groups: tuple[object, ...]) -> str:
+        return code_sha256(type("Mine", (Trainer,), {"groups": groups}))
+
+    first, second = set([0, 8]), set([8, 0])  # noqa: C405 - both numbers hash to one slot, so the order stays
+    assert repr(first) != repr(second)
+    assert checksum((first, [{"a": first}])) == checksum((second, [{"a": second}])) != checksum((first, [{"a": {0}}]))
+    assert checksum((1, [{"a": 2}])) == json_sha256([["groups", "(1, [{'a': 2}])"]])  # as stored runs have it
+
+
 CHECKSUMS = """
 import json
 from functools import partial
@@ -126,6 +138,7 @@ def closure(first, second):
 
 cell = {"Trainer": Trainer}
 exec("class Mine(Trainer):\\n    def known(self, name): return name in {'a', 'b', 'c', 'd'}", cell)
+cell["Mine"].groups = set("abcd"), [{frozenset("efgh"): {frozenset("ijkl"), "m"}}]
 
 checksums = [repr(code_in_memory(formula, "1")) for formula in (exposed, partial(exposed, share=0.2), closure(1, 2))]
 checksums += [repr(code_in_file(Path("mine.py"), "score", "1")), code_sha256(cell["Mine"])]

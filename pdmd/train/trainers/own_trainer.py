@@ -147,7 +147,7 @@ def code_sha256(subclass: type[Trainer]) -> str:
                 code_identity = sha256(file) if file.is_file() else _without_location(function.__code__)
                 parts.append([name, code_identity])
             elif isinstance(value, int | float | str | tuple) and not name.startswith("__"):
-                parts.append([name, repr(value)])
+                parts.append([name, repr(_with_sorted_sets(value))])
     return json_sha256(parts)
 
 
@@ -155,6 +155,16 @@ def _without_location(code: object) -> object:
     """Return a code object, or one of its constants, in a form that is the same in any cell and any process."""
     if isinstance(code, CodeType):
         return [code.co_code.hex(), code.co_names, *map(_without_location, code.co_consts)]
-    if isinstance(code, frozenset):  # its order differs between processes
-        return sorted(map(repr, code))
-    return repr(code)
+    return _with_sorted_sets(code) if isinstance(code, frozenset) else repr(code)
+
+
+def _with_sorted_sets(value: object) -> object:
+    """Return a value with each set in it as a sorted list, because the order of a set differs between processes."""
+    if isinstance(value, set | frozenset):
+        return sorted(repr(_with_sorted_sets(item)) for item in value)
+    if isinstance(value, dict | list | tuple):
+        items = list(value.items() if isinstance(value, dict) else value)
+        sorted_items = list(map(_with_sorted_sets, items))
+        if repr(sorted_items) != repr(items):  # without a set, a value keeps the form that stored runs have hashed
+            return sorted_items
+    return value
