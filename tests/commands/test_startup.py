@@ -204,6 +204,23 @@ def test_letters_that_standard_output_lacks_are_escaped() -> None:
     assert (done.returncode, done.stdout) == (0, "café \\u732b\n")
 
 
+@pytest.mark.parametrize(
+    ("work", "code"),
+    [
+        ("os._exit(0)", 2),
+        ("os._exit(7)", 7),
+        ("(worker := threading.Thread(target=os._exit, args=[0]), worker.start(), worker.join())", 2),
+        ("(atexit.register(lambda: os._exit(0)), sys.exit(1))", 1),
+        ("atexit.register(os._exit, 0)", 0),
+        ("sys.exit(os.waitpid(os.fork() or os._exit(0), 0)[1])", 0),  # as a DataLoader's worker ends
+    ],
+)
+def test_a_users_os_exit_gives_no_code_0_unless_the_command_has_passed(work: str, code: int) -> None:
+    imports = "import atexit, os, sys, threading; from pdmd.io.console.command import run_command"
+    done = python(f"{imports}; run_command(lambda: {work})")
+    assert (done.returncode, "os._exit(0)" in done.stderr) == (code, code == 2)
+
+
 def test_a_reader_that_has_enough_changes_no_exit_code() -> None:
     """As `pdmd compare base student | head -1`, which must not say that a gate failed."""
     code = (

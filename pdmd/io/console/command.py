@@ -8,6 +8,7 @@ streams. A command that raises an error or is stopped exits with these codes:
     130  Ctrl-C, SIGTERM or a closed terminal
 """
 
+import atexit
 import errno
 import io
 import os
@@ -20,7 +21,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from itertools import pairwise
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NoReturn
 
 from pdmd.errors import INTERRUPTED, Stopped, UserError, causes, first_line, out_of_memory, print_message
 from pdmd.io.console.once import one_command
@@ -43,6 +44,35 @@ DEFECT = 3
 WARNINGS = [getattr(signal, name) for name in ("SIGUSR1", "SIGUSR2") if hasattr(signal, name)]
 
 
+@contextmanager
+def _guarding_exit_code() -> Iterator[None]:
+    """Keep a user's os._exit(0) from ending a command with the code for "passed". During the command it gives code 2,
+    and in a hook of `atexit` it gives the command's own code. Forked workers end with os._exit too, and are left alone.
+    """
+    real_exit, process = os._exit, os.getpid()
+    final_code: int | None = None
+
+    def guarded_exit(status: int) -> NoReturn:
+        if status != 0 or os.getpid() != process:
+            real_exit(status)
+        if final_code is not None:
+            real_exit(final_code)
+        print_message("pdmd: the code has called os._exit(0) before the command was done; make it return, or raise")
+        real_exit(2)
+
+    os._exit = guarded_exit
+    try:
+        yield
+        final_code = 0
+    except SystemExit as stop:
+        final_code = stop.code if isinstance(stop.code, int) else int(stop.code is not None)
+        raise
+    finally:
+        os._exit = real_exit
+        atexit.register(setattr, os, "_exit", guarded_exit)  # the last hook runs first
+
+
+@_guarding_exit_code()
 def run_command(command: Callable[[], object]) -> None:
     """Set up the process, and call `command`. After an error or a signal, print one line and exit."""
     _let_threads_sleep_if_busy()
