@@ -14,27 +14,31 @@ Old samples are reused only as far as pdmd can tell that the model would make th
 exception, since its clips are the cost of a benchmark (generating/reuse.py).
 """
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
 import numpy as np
 
-from pdmd.errors import OptionError, exit_as_error
+from pdmd.errors import OptionError, exit_as_error, note
 from pdmd.io.console.progress import Update, no_progress
 from pdmd.io.prompt_files.prompt_set import FirstFrame, Prompt
 from pdmd.media import read_video
 from pdmd.teachers import References
 
+from .generating.earlier import has_samples, set_outdated_aside
 from .generating.generation import Generation, record_schedule
-from .generating.resume import check_same_model, finish_on_all_ranks, resume
+from .generating.resume import check_same_model, finish_on_all_ranks, merge_manifests, resume
 from .generating.shard import ALONE, Shard
-from .generating.writer import NewSample, SampleWriter
+from .generating.writer import NewSample, SampleWriter, is_saved_as
 from .samples.manifest import Sample, read_manifest
 from .suites import DIVERSITY, Suite
 
 #: How many batches have their prompts encoded together.
 BATCHES_ENCODED_AHEAD = 16
+#: How many of its samples a user's code makes again before it resumes. A change that affects a tenth of the prompts
+#: escapes that check with a chance of at most 0.9 ** 32, or 3.4 %.
+CHECKED_SAMPLES = 32
 
 
 def generate(
@@ -66,6 +70,8 @@ def generate(
     due_this_round = {key: (prompt, seed) for key, (prompt, seed) in planned.items() if generation.is_in_round(prompt)}
     if shard.rank == 0:  # it prepares the folder while the other ranks wait
         resume(generation, out, planned)
+        if generation.may_change_unseen and not generation.is_continued and has_samples(out):
+            _start_anew_if_changed(generation, out, planned, progress, log)
     shard.wait()
     if shard.rank > 0:
         check_same_model(generation, out, shard.rank)
@@ -99,6 +105,47 @@ def generate(
             progress(done, total)
     samples = finish_on_all_ranks(out, due_this_round, shard, existing | writer.saved)
     return [samples[key] for key in due_this_round if key in samples]
+
+
+def _start_anew_if_changed(
+    generation: Generation,
+    out: Path,
+    planned: Mapping[str, tuple[Prompt, int]],
+    progress: Update,
+    log: Callable[[str], object],
+) -> None:
+    """Make some samples of an interrupted command again, and set all of them aside unless these are identical."""
+    saved = merge_manifests(out, planned)
+    batches = _batches_to_check(list(planned), saved, generation.batch_size)
+    inputs = []
+    for batch in batches:
+        inputs.append([planned[key] for key in batch])
+    if batches:
+        log(f"{generation.model.name}: checking that it still makes the samples of the interrupted command")
+
+    is_unchanged = False  # if no sample can be checked, none is kept
+    for done, (batch, videos) in enumerate(zip(batches, generate_batches(generation, inputs), strict=True), 1):
+        remade = [(video, saved[key]) for key, video in zip(batch, videos, strict=True) if key in saved]
+        is_unchanged = all(is_saved_as(generation, video, sample) for video, sample in remade)
+        if not is_unchanged:
+            break
+        progress(done, len(batches))
+    if not is_unchanged:
+        place = set_outdated_aside(out)
+        merge_manifests(out, planned)  # writes an empty manifest
+        note(f"{out} had samples that {generation.model.name} has not made again; they are now in {place}")
+
+
+def _batches_to_check(keys: Sequence[str], saved: Mapping[str, Sample], batch_size: int) -> list[Sequence[str]]:
+    """Return the batches with one `saved` sample of each prompt, as far as CHECKED_SAMPLES allows. The `keys` are the
+    identities of all planned samples, in their order."""
+    start_by_prompt = {}
+    for place, key in enumerate(keys):
+        if key in saved:
+            start_by_prompt[saved[key].id] = place - place % batch_size
+    batches = [keys[start : start + batch_size] for start in set(start_by_prompt.values())]
+    batches.sort(key=lambda batch: batch[0])  # an identity is a hash, so this shuffles them
+    return batches[: max(1, CHECKED_SAMPLES // batch_size)]
 
 
 def generate_batches(

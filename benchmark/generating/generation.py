@@ -45,6 +45,7 @@ class Generation:
     planned_seeds  if rounds add seeds, the number that the last round would have; otherwise 0
     is_reference   whether its samples only serve to judge others, as a base's do; they are then always reused
     has_user_code  whether the model is the user's module or object, whose code its identity does not cover
+    is_continued   whether this command has sampled the model before, in an earlier round
     """
 
     suite: Suite
@@ -56,10 +57,16 @@ class Generation:
     planned_seeds: int = 0
     is_reference: bool = False
     has_user_code: bool = False
+    is_continued: bool = False
 
     @property
     def abilities(self) -> Abilities:
         return Abilities(self.model)
+
+    @property
+    def may_change_unseen(self) -> bool:
+        """Whether the model may be judged, and runs a user's code, which can change while its identity stays."""
+        return not self.is_reference and (self.has_user_code or self.abilities.is_function)
 
     def samples(self) -> list[tuple[Prompt, int]]:
         """Return the prompt and the seed of each sample, in the order in which they are cut into batches.

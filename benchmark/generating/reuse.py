@@ -5,7 +5,7 @@ A sample's identity covers the model's weights and settings. It leaves out two t
 - The libraries, such as diffusers. generation.json records their versions, and after a change the samples are outdated.
 - Whatever the user's own code depends on, such as an engine's settings. pdmd cannot know that, so such a model's
   samples are outdated as soon as their command has ended. Until then, the file UNFINISHED lies beside them, which lets
-  an interrupted command resume.
+  an interrupted command resume. That command first checks that the model still makes the same samples (generate.py).
 
 A base keeps its samples in both cases, since it is not judged.
 
@@ -51,15 +51,14 @@ def drop_outdated_samples(generation: Generation, out: Path) -> Versions:
         return unchanged
 
     series = series_name(generation.record())
-    has_user_code = generation.has_user_code or generation.abilities.is_function
     is_resumed = flag.is_file() and flag.read_bytes() == series.encode()
     if unchanged != today:
         changed = ", ".join(name for name in today if name not in unchanged)
         place = set_outdated_aside(out)
         note(f"{out} had samples that may be from another version of {changed}; they are now in {place}")
-    elif has_user_code and has_samples(out) and not is_resumed:
+    elif generation.may_change_unseen and has_samples(out) and not is_resumed:
         set_outdated_aside(out)
-    if has_user_code:
+    if generation.may_change_unseen:
         write_text(flag, series)
     return today
 

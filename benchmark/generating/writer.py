@@ -15,6 +15,7 @@ from collections.abc import Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from threading import Event
 from typing import Self
 
@@ -130,17 +131,31 @@ def save_sample(generation: Generation, out: Path, new: NewSample, rank: int = 0
     Raises UserError if either cannot be written.
     """
     prompt = new.prompt
-    is_image = len(new.video) == 1
-    suffix = ".png" if is_image else generation.codec.suffix
+    suffix = ".png" if len(new.video) == 1 else generation.codec.suffix
     file = f"media/{prompt.id}-{new.seed}{suffix}"
     with keeping_earlier(out / file) as path:
-        if is_image:
-            write_png(path, new.video[0])
-        else:
-            write_video(path, new.video, generation.model.fps, generation.codec)
+        _encode(generation, new.video, path)
     sample = Sample(prompt.id, prompt.text, new.seed, file, digest(out / file), new.identity)
     note_finished(out, sample, rank)
     return sample
+
+
+def is_saved_as(generation: Generation, video: np.ndarray, sample: Sample) -> bool:
+    """Return whether these pixels give the same file as a `sample`. The codec may be lossy, so they are encoded."""
+    with TemporaryDirectory() as scratch:
+        path = Path(scratch, "sample").with_suffix(Path(sample.file).suffix)
+        is_same_kind = (len(video) == 1) == (path.suffix == ".png")
+        if not is_same_kind:
+            return False
+        _encode(generation, video, path)
+        return digest(path) == sample.sha256
+
+
+def _encode(generation: Generation, video: np.ndarray, path: Path) -> None:
+    if len(video) == 1:
+        write_png(path, video[0])
+    else:
+        write_video(path, video, generation.model.fps, generation.codec)
 
 
 def _can_run_meanwhile(abilities: Abilities, cpu_share: float) -> bool:

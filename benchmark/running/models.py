@@ -52,7 +52,7 @@ class Models:
         """Load one model after the other, and time it while ../generate.py makes its missing samples."""
         request = self.request
         for name in self._names_to_sample(rounds):
-            generation = self.generations[name]
+            generation = replace(self.generations[name], is_continued=name in self.sampled_up_to)
             round = rounds[name]
             if round and round.seeds:
                 suite = request.suite.with_seeds(round.seeds)

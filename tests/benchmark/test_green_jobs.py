@@ -16,7 +16,7 @@ from random import Random
 
 import pytest
 
-from tests.support.ci_project import BUILT_IN, FUNCTION, PROMPTS, Checkout, Job, import_what_jobs_need, run
+from tests.support.ci_project import BUILT_IN, FUNCTION, KILLED, PROMPTS, Checkout, Job, import_what_jobs_need, run
 
 #: Each loss of this share passes, but two of them are too much.
 SLOWER = 0.87
@@ -62,12 +62,12 @@ class History:
         shutil.copytree(project, self.kept)
         shutil.copytree(project / "baseline", self.whole)
         self.checkout = self.released = Checkout(model, speed=SLOWER)
-        self.is_interrupted = False
 
     def play(self, decks: int) -> None:
         steps = [self.upgrade_a_library, self.kill_a_job, self.accept, self.harm_the_baseline, self.harm_the_output]
         if self.checkout.model == FUNCTION:
             steps += [self.edit_the_model, self.break_an_import, self.damage_some_prompts] * 2
+            steps += [self.cancel_a_job_and_change_the_model]
         steps += [self.undo_the_change] * 3
         for _ in range(decks):
             for step in self.rng.sample(steps, len(steps)):
@@ -79,8 +79,6 @@ class History:
         print(job, self.checkout, flush=True)
         codes = run(job, self.checkout, self.kept)
         assert 3 not in codes, "pdmd has crashed"
-        if codes[0] in (0, 1):
-            self.is_interrupted = False
         if codes[-1] == 0:
             shutil.rmtree(self.fresh, ignore_errors=True)
             shutil.copytree(self.whole, self.fresh / "baseline")
@@ -113,9 +111,6 @@ class History:
         self.check(self.any_job())
 
     def damage_some_prompts(self) -> None:
-        # An interrupted command resumes with its samples, and pdmd cannot see a change of the engine's settings.
-        if self.is_interrupted:
-            self.undo_the_change()
         damage, prompts = self.rng.choice(["blur", "black"]), self.rng.choice(DAMAGED_PROMPTS)
         self.checkout = replace(self.released, damage=damage, damaged_prompts=prompts)
         self.check(self.any_job())
@@ -132,7 +127,14 @@ class History:
     def kill_a_job(self) -> None:
         self.checkout = self.rng.choice([self.released, self.slower()])
         run(self.any_job(), self.checkout, self.kept, fatal=self.rng.randrange(60))
-        self.is_interrupted = True
+
+    def cancel_a_job_and_change_the_model(self) -> None:
+        """The job is killed just before its last sample. The next job has to notice a damage, and also a repair."""
+        damaged = replace(self.released, damage="black", damaged_prompts=self.rng.choice(DAMAGED_PROMPTS[2:4]))
+        for cancelled, changed in (self.released, damaged), (damaged, self.released):
+            assert run(Job(), cancelled, self.kept, killed_at=PROMPTS - 1) == [KILLED]
+            self.checkout = changed
+            assert self.check(Job()) == [0 if changed == self.released else 1]
 
     def accept(self) -> None:
         if self.check(Job(compare=ACCEPT))[-1] == 0:

@@ -36,7 +36,7 @@ def make(prompt, seed):
 make.fps = 8
 """
 ENGINE = """
-import json, signal, sys
+import json, os, signal, sys
 from pathlib import Path
 import cv2
 import numpy as np
@@ -46,6 +46,8 @@ if FAILURE == "killed at import":
     signal.raise_signal(signal.SIGKILL)
 
 def draw(number, seed, speed):
+    if os.environ["KILLED_AT"] == str(number):
+        signal.raise_signal(signal.SIGKILL)
     if FAILURE == "exits":
         sys.exit()
     if FAILURE == "raises" and number == 5:
@@ -73,6 +75,7 @@ class Checkout:
     damaged_prompts   the prompts whose clips get the `damage`, by a file of settings that the module reads
     upgrades          the library and the version of each upgrade so far
     has_library_bug   whether the latest upgrade turns all clips but the first black
+    prompt_line       what the file of prompts has for each number
     """
 
     model: str = FUNCTION
@@ -83,10 +86,13 @@ class Checkout:
     damaged_prompts: tuple[int, ...] = ()
     upgrades: tuple[tuple[str, str], ...] = ()
     has_library_bug: bool = False
+    prompt_line: str = "scene {}"
 
     def write(self, folder: Path) -> None:
         folder.mkdir(exist_ok=True)
-        (folder / "prompts.txt").write_text("".join(f"scene {number}\n" for number in range(PROMPTS)))
+        (folder / "prompts.txt").write_text(
+            "".join(self.prompt_line.format(number) + "\n" for number in range(PROMPTS))
+        )
         (folder / "gates.toml").write_text("[gate.sharpness]\nmargin = 0.1\n")
         (folder / "mine.py").write_text(MODEL.format(speed=self.speed))
         channel_order = -1 if self.swaps_colours else 1
@@ -116,22 +122,25 @@ class Job:
         return [bench, ["compare", "baseline", f"out/{model}", "--quiet", *self.compare]]
 
 
-def run(job: Job, checkout: Checkout, folder: Path, fatal: int | None = None) -> list[int]:
+def run(
+    job: Job, checkout: Checkout, folder: Path, fatal: int | None = None, killed_at: int | None = None
+) -> list[int]:
     """Run a job in a folder, and return the exit code of each step. With `fatal`, each step is killed before that
-    change of a file."""
+    change of a file. With `killed_at`, the function is killed as it begins the prompt of that number."""
     checkout.write(folder)
     report = folder / "exit-code"
     codes = []
     for words in job.commands(checkout.model):
         report.write_text(str(KILLED))
-        Process(partial(_run_command, words, checkout, report), fatal).end()
+        Process(partial(_run_command, words, checkout, report, killed_at), fatal).end()
         codes.append(int(report.read_text()))
     return codes
 
 
-def _run_command(words: Sequence[str], checkout: Checkout, report: Path) -> None:
+def _run_command(words: Sequence[str], checkout: Checkout, report: Path, killed_at: int | None) -> None:
     """Run pdmd in this forked process, with the checkout's libraries, and write its exit code into `report`."""
     os.chdir(report.parent)
+    os.environ["KILLED_AT"] = str(killed_at)
     sys.argv = ["pdmd", *words]
     sys.dont_write_bytecode = True  # Python misses an edit of equal size within a second
     upgraded, installed_version = dict(checkout.upgrades), metadata.version
