@@ -171,7 +171,7 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None, marks: 
     teacher_module = own_teacher.module if own_teacher else None
     if teacher_module and teacher_module.condition and not options.prompts:
         requests = [_with_module_prompts(teacher_module, request) for request in requests]
-    requests = [_with_base(request, sources, options.dry_run) for request in requests]
+    requests = [_with_base(request, sources, marks, options.dry_run) for request in requests]
     comparison_files.check_one_student(options, requests)
     if options.prompts and models:  # all models take images, or none does
         check_no_dropped_inputs(options.prompts, models[0])
@@ -350,11 +350,15 @@ def _with_default_batch_size(request: Request, models: Sequence[LazyModel]) -> R
     return replace(request, batch_size=min(sizes), prefers_earlier_batch_size=True)
 
 
-def _with_base(request: Request, sources: Sequence[ModelSource], is_dry_run: bool) -> Request:
+def _with_base(request: Request, sources: Sequence[ModelSource], marks: Marks, is_dry_run: bool) -> Request:
     """Return the request with its base resolved. Raises UserError if there is no such base, or if it does not fit."""
-    from .benching.base import with_base  # slow to import
+    from .benching.base import NoSuchBaseError, with_base  # slow to import
 
-    return with_base(request, {Path(source.name): table_name(source) for source in sources}, is_dry_run)
+    try:
+        return with_base(request, {Path(source.name): table_name(source) for source in sources}, is_dry_run)
+    except NoSuchBaseError:  # a mistake in the command, which shows only now that the rows have their names
+        marks.keep_only([])
+        raise
 
 
 def _with_folders(requests: list[Request]) -> list[Request]:

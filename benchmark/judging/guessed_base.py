@@ -11,9 +11,10 @@ from operator import attrgetter
 from typing import Any
 
 from pdmd.errors import UserError
+from pdmd.io.prompt_files.prompt_file import count
 
 from ..results.saved import SavedResult
-from ..results.schema import Result, is_teacher, is_undistilled
+from ..results.schema import Result, is_undistilled
 from ..samples.speed import rounded
 from .teacher_results import nfe_of
 
@@ -32,7 +33,6 @@ class Pace:
     steps: int = 0
     guidance: Any = None
     seconds: float = 0.0  # for one sample
-    is_teacher: bool = False
     is_undistilled: bool = False
 
     @staticmethod
@@ -43,7 +43,6 @@ class Pace:
             nfe=getattr(model, "network_calls", None) or 0,
             steps=identity.get("steps") or 0,
             guidance=identity.get("guidance"),
-            is_teacher=identity.get("kind") == "teacher",
             is_undistilled=bool(identity.get("untrained")),
         )
 
@@ -53,7 +52,6 @@ class Pace:
             label,
             nfe=nfe_of(result),
             seconds=result.speed.unbatched().seconds if result.speed else 0.0,
-            is_teacher=is_teacher(result),
             is_undistilled=is_undistilled(result),
         )
 
@@ -75,13 +73,10 @@ def _why_faster(base: Pace, other: Pace) -> str:
         return f"{base.nfe} NFE against {other.nfe}" if base.nfe < other.nfe else ""
     if base.steps and other.steps:
         calls_per_step = 1 if base.guidance == other.guidance else 2  # the base alone may use CFG
-        return f"{base.steps} steps against {other.steps}" if calls_per_step * base.steps < other.steps else ""
-    if base.seconds and other.seconds:
-        if other.seconds > max(CLEARLY_SLOWER * base.seconds, base.seconds + TIMING_NOISE):
-            return f"{rounded(base.seconds)} s a sample against {rounded(other.seconds)}"
-        if base.seconds > CLEARLY_SLOWER * other.seconds:
-            return ""
-    return f"only {other.label} is known to be a teacher" if other.is_teacher and not base.is_teacher else ""
+        return f"{count(base.steps, 'step')} against {other.steps}" if calls_per_step * base.steps < other.steps else ""
+    if base.seconds and other.seconds > max(CLEARLY_SLOWER * base.seconds, base.seconds + TIMING_NOISE):
+        return f"{rounded(base.seconds)} s a sample against {rounded(other.seconds)}"
+    return ""
 
 
 def check_guessed_among(results: Mapping[str, SavedResult]) -> None:

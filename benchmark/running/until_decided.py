@@ -20,7 +20,6 @@ from pdmd.io.files import identity_without_path
 from pdmd.io.modes import ordinary_modes
 from pdmd.io.records import differences
 
-from ..generating.earlier import earlier_result
 from ..judge import TOO_EARLY, judge, judge_all
 from ..judging.align.measure_again import NetworkOptions
 from ..judging.align.values import align
@@ -32,6 +31,7 @@ from ..render.wording.headline import headline_of
 from ..render.wording.numbers import with_and
 from ..report import write_report
 from ..results.provenance import without_folders
+from ..results.saved import read_saved
 from ..results.schema import STOPPED, Result, is_undistilled, save
 from ..samples.rounds import SEED_ROUNDS, Round, is_large_motion_suite, rounds_of
 from ..suites import Suite, load_prompts
@@ -113,13 +113,16 @@ def _seeds_with_samples(request: Request) -> int:
     """Return how many samples of each prompt the only model's earlier result still has. It is 0 if that result is of
     other weights, settings or prompts."""
     [model] = request.models
-    earlier = earlier_result(request.out / model.name)
+    try:
+        earlier = read_saved(request.out / model.name)
+    except UserError:
+        return 0
     prompts = load_prompts(request.suite, model.domain, request.prompts, request.limit)
-    if earlier is None or earlier.made.prompts.sha256 != prompts.sha256:
+    if any(prompts.texts.get(key, text) != text for key, text in earlier.first("prompt").items()):
         return 0
     # A function's identity lacks the checksum of its first sample until it has made that sample.
     known = {key: value for key, value in identity_without_path(model.identity).items() if value is not None}
-    if differences(earlier.made.model.stored, without_folders(known), known):
+    if differences(earlier.result.made.model.stored, without_folders(known), known):
         return 0
     return min(sampled_seeds(request.out / model.name), default=0)
 

@@ -265,9 +265,14 @@ def format_in(folder: Path, moving: bool, file: str) -> FrameFormat | None:
         return None
 
 
+def is_readable(row: Mapping[str, str]) -> bool:
+    """Return whether the sample with this row in items.csv could be read. If not, it is recorded with 0 frames."""
+    return row["frames"] != "0"
+
+
 def format_of(row: Mapping[str, str]) -> FrameFormat | None:
     """Return the format of a sample from its row in items.csv, or None if the sample was not readable."""
-    if row["frames"] == "0":
+    if not is_readable(row):
         return None
     return frame_format(row["width"], row["height"], row["fps"], row["file"], row["frames"])
 

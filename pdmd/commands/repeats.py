@@ -1,9 +1,9 @@
-"""Names each value on a command line that another value overrides, as in `--suite motion --suite diversity`.
+"""Names each value on a command line that another value overrides, as in `--limit 4 --limit 8`.
 
 The later value still counts, because scripts override an earlier option on purpose. An option that may be repeated,
 such as --lora, uses all of its values. But if those have the form NAME=VALUE, only one value counts for each name.
 
-Two files of gates or of prompts are refused instead, because the user may expect both to be judged.
+Two bases, suites, or files of gates or prompts are refused instead, because the user may expect both to be judged.
 """
 
 import os
@@ -19,8 +19,13 @@ SET = "--set"
 SHORT_FOR_SETTINGS = ("--method", "--teacher", "--student", "--fake", "--device")
 #: The settings that take several values, separated by commas.
 JOINED_SETTINGS = ("teacher_lora", "sizes")
-#: The options that must not be given two values.
-ONLY_ONCE = ("--gates", "--prompts")
+#: The options that must not be given two values, each with what to do instead.
+ONLY_ONCE = {
+    "--gates": "merge the files",
+    "--prompts": "merge the files",
+    "--base": "run a command for each base",
+    "--suite": "run a command for each suite",
+}
 
 
 @dataclass(frozen=True)
@@ -63,7 +68,7 @@ def check_repeats(command: str, parameters: Sequence[Any], words: Sequence[str],
         ignored = [other for other in earlier if not _is_same_value(other, used, used.option in numeric_options)]
         names = " and ".join(dict.fromkeys(occurrence.typed for occurrence in ignored))
         if ignored and used.option in ONLY_ONCE:
-            raise UserError(f"{names} and {used.typed}: pdmd reads only one such file; merge them, or leave one out")
+            raise UserError(f"{names} and {used.typed}: pdmd takes only one; drop one, or {ONLY_ONCE[used.option]}")
         if ignored and _is_reporting_process(parsed):
             warn(f"pdmd ignores {names}, because {used.typed} is given too; {_remedy([*ignored, used])}")
 

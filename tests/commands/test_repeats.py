@@ -35,7 +35,7 @@ def warnings_of(capsys):
         ("train --processes 2 --dry-run --recipe a --recipe b", "--recipe a", "--recipe b"),
         ("sample m --prompt 'a fox' --prompt --steps", "--prompt 'a fox'", "--prompt --steps"),
         ("sample m --steps x --steps 2 --steps 4", "--steps x and --steps 2", "--steps 4"),
-        ("bench --suite motion --suite diversity", "--suite motion", "--suite diversity"),
+        ("bench --limit 4 --limit 8", "--limit 4", "--limit 8"),
         ("compare a b --weights raft=a --weights dinov2=b --weights raft=c", "--weights raft=a", "--weights raft=c"),
         ("reproduce all --set batch=2 --set batch=4", "--set batch=2", "--set batch=4"),
         ("export a b --format lora --format onnx", "--format lora", "--format onnx"),

@@ -50,11 +50,15 @@ JUDGING_OPTIONS = {
 }
 
 
+class NoSuchBaseError(UserError):
+    """--base names neither a row nor a result."""
+
+
 def with_base(request: Request, model_names: Mapping[Path, str], is_dry_run: bool) -> Request:
     """Return the request with its base resolved. `model_names` maps each value of --model to the model's name in the
     result table.
 
-    Raises UserError if there is no such base, or if the base or the gates do not fit the run.
+    Raises NoSuchBaseError, or UserError if the base or the gates do not fit the run.
     """
     if request.base is not None:
         request = _with_named_base(request, request.base, model_names)
@@ -140,7 +144,7 @@ def _with_named_base(request: Request, base: str, model_names: Mapping[Path, str
 
     # The path of a result. If a row of this run is about to overwrite that result, this row becomes the base.
     if not is_result(Path(base)):
-        raise UserError(f"--base {base}: {_advice_for_missing_base(request, base)}")
+        raise NoSuchBaseError(f"--base {base}: {_advice_for_missing_base(request, base)}")
     file = locate(Path(base))
     for name in request.names:
         if (request.out / name).resolve() == file.parent.resolve():
@@ -207,7 +211,7 @@ def _check_comparable(stored: SavedResult, model: Model, request: Request, is_dr
     record = Generation(request.suite, prompts, model, request.batch_size, request.codec).record()
     if is_dry_run:  # only a loaded model is sure of its frame rate and size
         del record["media"]["fps"]
-    check_planned(stored, record, request.out / model.name)
+    check_planned(stored, record, prompts.texts, request.out / model.name)
     size_may_follow_input_image = request.suite.first_frames
     if not (is_dry_run or size_may_follow_input_image):
         _check_size(stored, model)

@@ -2,7 +2,7 @@
 
 A result's name is only certain once its model is loaded. So the command first marks each result that may belong to a
 name on the command line. Once the names are certain, it takes back its marks on the other results. A mistake in the
-command that shows before any model is loaded leaves no mark.
+command that shows before any model is loaded leaves no mark, and neither does a --base that does not exist.
 """
 
 import os

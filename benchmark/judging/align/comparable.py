@@ -19,7 +19,7 @@ from ...samples.record import GenerationRecord
 from .aligned_results import AlignedResults
 from .pair_checks import check_formats, check_pairs, format_pairs, formats_of
 from .same_measuring import check_estimators, check_metrics
-from .same_sampling import check_averaged_formats, check_prompt_texts, check_settings
+from .same_sampling import check_averaged_formats, check_prompt_files, check_prompt_texts, check_settings
 
 
 def check_comparable(
@@ -46,6 +46,7 @@ def check_comparable(
     check_settings(base, student, same_noise)
     results = _limit_to_round(results)
     base = results.base
+    check_prompt_files(base, student, student.first("prompt"))
     check_prompt_texts(base, student)
     check_averaged_formats(results, by_prompt)
     check_pairs(results.pairs, (base.path, student.path), same_noise)
@@ -72,10 +73,11 @@ def with_same_ids(base: SavedResult, student: SavedResult) -> AlignedResults:
     return AlignedResults(base.with_samples(base_samples), student.with_samples(student_samples), table)
 
 
-def check_planned(base: SavedResult, generation: Mapping[str, Any], folder: Path) -> None:
+def check_planned(base: SavedResult, generation: Mapping[str, Any], texts: Mapping[str, str], folder: Path) -> None:
     """Raise UserError if the samples of a planned benchmark could not be compared with a stored base.
 
-    `generation` is what the benchmark will write to generation.json, and `folder` is where its result will go.
+    `generation` is what the benchmark will write to generation.json, `texts` has its prompts by id, and `folder` is
+    where its result will go.
     """
     check_has_samples(base)
     if base.result.stopped_early:
@@ -86,6 +88,7 @@ def check_planned(base: SavedResult, generation: Mapping[str, Any], folder: Path
     unmeasured = Result(SCHEMA_VERSION, suite, name, generation, {}, prompts, (), (), {})
     planned = SavedResult(folder, unmeasured, items=(), prompts=())
     check_settings(base, planned, same_noise=True)
+    check_prompt_files(base, planned, texts)
 
 
 def _limit_to_round(results: AlignedResults) -> AlignedResults:

@@ -7,8 +7,18 @@ Each check raises UserError for the first property that differs, such as:
 A result records these properties in its `generation`. `made` is the same record, with types.
 """
 
+from collections.abc import Mapping
+
 from ...results.saved import SavedResult
-from ...samples.frame_format import FrameFormat, format_of, frame_format, is_rounded_rate, nearly, same_formats
+from ...samples.frame_format import (
+    FrameFormat,
+    format_of,
+    frame_format,
+    is_readable,
+    is_rounded_rate,
+    nearly,
+    same_formats,
+)
 from ...samples.matching.file_names import compact, words
 from .aligned_results import AlignedResults
 from .pair_checks import not_comparable
@@ -18,7 +28,6 @@ from .pair_checks import not_comparable
 #: size is not listed, because it only changes the last digits of samples.
 SETTINGS = {
     "suite version": ("suite", "version"),
-    "prompt file's sha256": ("prompts", "sha256"),
     "prompt domain": ("prompts", "domain"),
     "number of prompts": ("prompts", "n"),
     "first frames' sha256": ("first_frames", "sha256"),
@@ -30,7 +39,7 @@ SETTINGS = {
 }
 ADVICE_BY_SETTING = {
     "seeds": "benchmark both models with the same --seeds",
-    "number of prompts": "use the same --limit for both, or let pdmd bench --until-decided save samples instead",
+    "number of prompts": "use the same --prompts and --limit for both; to save samples, use pdmd bench --until-decided",
 }
 
 
@@ -66,8 +75,21 @@ def _is_same_rate(base_fps: object, student_fps: object) -> bool:
 
 
 def _has_only_images(saved: SavedResult) -> bool:
-    """Return whether all readable samples have a single frame. An unreadable sample has 0 frames."""
-    return {row["frames"] for row in saved.items} - {"0"} == {"1"}
+    """Return whether all readable samples have a single frame."""
+    return {row["frames"] for row in saved.items if is_readable(row)} == {"1"}
+
+
+def check_prompt_files(base: SavedResult, student: SavedResult, student_texts: Mapping[str, str]) -> None:
+    """Check that two files of prompts differ only in what changes no prompt, such as a comment. `student_texts` has the
+    student's prompts by id."""
+    checksums = base.result.made.prompts.sha256, student.result.made.prompts.sha256
+    if not all(checksums) or checksums[0] == checksums[1]:
+        return
+    base_texts = base.first("prompt")
+    for key, text in student_texts.items():
+        if text != base_texts.get(key):
+            advice = "benchmark both models with the same --prompts"
+            raise not_comparable(f"the text of prompt {key}", base_texts.get(key, "none"), text, base, student, advice)
 
 
 def check_prompt_texts(base: SavedResult, student: SavedResult) -> None:

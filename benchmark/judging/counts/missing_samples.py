@@ -11,6 +11,7 @@ from enum import StrEnum
 from ...artefacts.detectors import ItemRow
 from ...artefacts.faults import MISSING
 from ...results.saved import key_of
+from ...samples.frame_format import is_readable
 from ...samples.manifest import MAX_DAMAGED_SHARE
 from ...stats import ROUNDING, sign_test
 from ..align.aligned_results import AlignedResults
@@ -55,12 +56,9 @@ def check_missing(results: AlignedResults) -> tuple[Check, ...]:
 
     tolerated = MAX_DAMAGED_SHARE * total + ROUNDING
     lacks_prompt = any(gap.prompt not in student.by_prompt for gap in gaps)
-    unreadable = sum(gap.lack is Lack.UNREADABLE for gap in gaps)
-    has_unseen_prompt = any(
-        gap.lack is Lack.UNREADABLE and all(row["frames"] == "0" for row in student.by_prompt[gap.prompt])
-        for gap in gaps
-    )
-    if lacks_prompt or unreadable > (tolerated if student.is_from_another_tool else 0):
+    unreadable = [gap for gap in gaps if gap.lack is Lack.UNREADABLE]
+    has_unseen_prompt = any(not any(map(is_readable, student.by_prompt[gap.prompt])) for gap in unreadable)
+    if lacks_prompt or len(unreadable) > (tolerated if student.is_from_another_tool else 0):
         status = FAILED
     elif has_unseen_prompt or sum(gap.share for gap in gaps) > tolerated:
         status = UNDECIDED
@@ -88,7 +86,7 @@ def _expected_samples(base_rows: Sequence[ItemRow], results: AlignedResults) -> 
     if student.result.round:  # pdmd's own rounds have decided how many seeds the student gets
         base_rows = base_rows[: len(student.result.made.suite.seeds)]
     # A stored base may list a file that is no sample, such as a grid, which the student has rightly left out.
-    return [row for row in base_rows if row["frames"] != "0" and row["file"] not in student.not_samples]
+    return [row for row in base_rows if is_readable(row) and row["file"] not in student.not_samples]
 
 
 def _gaps_in(prompt: str, expected: list[ItemRow], results: AlignedResults) -> list[Gap]:
@@ -107,7 +105,7 @@ def _gaps_in(prompt: str, expected: list[ItemRow], results: AlignedResults) -> l
             gaps.append(Gap(prompt, Lack.ABSENT))
             continue
         frames, base_frames = int(partner["frames"]), int(base_row["frames"])
-        if frames == 0:
+        if not is_readable(partner):
             gaps.append(Gap(prompt, Lack.UNREADABLE))
         elif prompt in results.format_mismatches:
             gaps.append(Gap(prompt, Lack.OTHER_FORMAT))

@@ -142,7 +142,7 @@ def _match_manifest(manifests: Manifests, wanted: _Wanted) -> Match:
         in_sets = [_rows_in_set(rows, prompts) for prompts in wanted.prompt_sets]
         return _best_within_limit(in_sets, wanted.limit) or _with_own_prompts(rows, wanted.domain, "open")
     made = GenerationRecord.read(record)
-    _check_record(manifests.folder, made, wanted.suite, wanted.prompt_file, wanted.domain)
+    _check_record(manifests, made, wanted.suite, wanted.prompt_file, wanted.domain)
     if wanted.limit and made.prompts.stored:  # so that the later prompts do not count as missing
         record = record | {"prompts": {**made.prompts.stored, "n": min(made.prompts.n, wanted.limit)}}
     return Match(rows, str(made.model.domain), "by its own record", record=record)
@@ -188,7 +188,7 @@ def _with_own_prompts(rows: Sequence[Sample], domain: str | None, default_domain
 
 def _rows_in_set(rows: Sequence[Sample], prompts: PromptSet) -> Match:
     """Match a manifest's rows to one prompt set, by their ids. A row that states another text is left out."""
-    texts = {prompt.id: prompt.text for prompt in prompts.prompts}
+    texts = prompts.texts
     samples = []
     why_unmatched = {}
     for row in rows:
@@ -202,9 +202,10 @@ def _rows_in_set(rows: Sequence[Sample], prompts: PromptSet) -> Match:
 
 
 def _check_record(
-    folder: Path, made: GenerationRecord, suite: Suite, prompt_file: Path | None, domain: str | None
+    manifests: Manifests, made: GenerationRecord, suite: Suite, prompt_file: Path | None, domain: str | None
 ) -> None:
     """Raise UserError if a folder's record names another suite, domain or prompt file than the user has asked for."""
+    folder = manifests.folder
     name, recorded_domain = made.suite.name or suite.name, str(made.model.domain)
     if made.only_samples:  # `pdmd sample` made the folder, so it suits any suite that reads its kind of samples
         has_images = made.media.frames == 1
@@ -215,7 +216,8 @@ def _check_record(
         raise UserError(f"--media {folder}: its generation.json names suite {name!r}, not {suite.name!r}")
     if domain not in (None, NO_PROMPTS, recorded_domain):
         raise UserError(f"--domain {domain}: the generation.json in {folder} names domain {recorded_domain!r}")
-    if prompt_file and load_prompts(suite, recorded_domain, prompt_file).sha256 != made.prompts.sha256:
+    recorded_texts = {row.id: row.prompt for row in manifests.samples}
+    if prompt_file and not recorded_texts.items() <= load_prompts(suite, recorded_domain, prompt_file).texts.items():
         raise UserError(f"--prompts {prompt_file}: the generation.json in {folder} names other prompts")
 
 

@@ -70,6 +70,11 @@ class PromptSet:
         """Whether these prompts ship with pdmd."""
         return self.version > 0
 
+    @property
+    def texts(self) -> dict[str, str]:
+        """The text of each prompt, by its id."""
+        return {prompt.id: prompt.text for prompt in self.prompts}
+
 
 def parse_prompts(content: bytes, name: str, domain: str, version: int) -> PromptSet:
     """Return the prompts in the content of the file `name`, which is text, JSON or a table.

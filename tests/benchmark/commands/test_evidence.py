@@ -11,6 +11,7 @@ import numpy as np
 import pytest
 
 import pdmd
+from pdmd.benchmark import generate
 from pdmd.benchmark.generating import reuse, writer
 from pdmd.benchmark.render.formats.markdown_text import escape
 from pdmd.benchmark.results.saved import read_saved
@@ -124,6 +125,47 @@ def test_a_function_resumes_after_an_interruption_but_not_after_its_failure(
         assert len(written) == expected
 
 
+class Changing(Counted):
+    """A function whose clips of the `black` prompts are black, which nothing in its identity shows."""
+
+    black: tuple[str, ...] = ()
+
+    def __call__(self, prompt: str, seed: int) -> np.ndarray:
+        return super().__call__(prompt, seed) * (prompt not in self.black)
+
+
+@pytest.mark.parametrize(("black", "new_samples"), [((), 1), (("b",), 8), (("c",), 8), (("d",), 8)])
+def test_a_function_resumes_only_if_it_still_makes_the_same_sample_of_each_prompt(
+    black, new_samples, tmp_path, written
+) -> None:
+    model = Changing("mine")
+    model.fails_at = 9  # after the warm-up and all samples but the last
+    with pytest.raises(Stopped):
+        bench([model], tmp_path, seeds=2)
+    written.clear()
+    model.black = black
+    bench([model], tmp_path, seeds=2)
+    assert len(written) == new_samples
+
+
+def test_resuming_costs_no_more_than_the_checked_samples(tmp_path, monkeypatch) -> None:
+    monkeypatch.setattr(generate, "CHECKED_SAMPLES", 2)
+    model = Counted("mine")
+    model.fails_at = 5
+    with pytest.raises(Stopped):
+        bench([model], tmp_path)
+    model.calls, model.fails_at = 0, 0
+    bench([model], tmp_path)
+    assert model.calls == 1 + 2 + 1  # the warm-up, the check, and the last sample
+
+
+def test_later_rounds_check_no_sample_of_their_own_command(tmp_path, monkeypatch) -> None:
+    monkeypatch.setattr("pdmd.benchmark.samples.rounds.EARLY_ROUNDS", (2,))
+    student = Counted("student")
+    bench([Counted("teacher"), student], tmp_path, until_decided=True, base="teacher")
+    assert student.calls == 1 + len(PROMPTS)
+
+
 @pytest.mark.parametrize("model", ["pans", Counted("mine")])
 def test_a_model_that_is_measured_alone_keeps_its_seeds(model, tmp_path) -> None:
     def samples(**settings: object) -> int:
@@ -157,6 +199,8 @@ def test_only_the_results_that_a_command_replaces_stay_marked(cli, tmp_path) -> 
     command = "bench", "--model=pans", "--limit=1", "--report-only", "--out=out"
     assert cli(*command, "--steps=3", "--steps=2") == 0
     assert cli(*command, "--steps=2", "--steps=1", "--base=nobody") == 2
+    assert not list(tmp_path.glob("out/*/stale.txt"))
+    assert cli(*command, "--steps=1", "--steps=2") == 2  # the loaded models show that the base is the faster one
     assert [mark.parent.name for mark in tmp_path.glob("out/*/stale.txt")] == ["pans-2-steps"]
 
 
@@ -199,8 +243,8 @@ def test_an_older_baseline_is_known_to_keep_a_first_one_from_its_history(project
 # Two meanings
 
 
-@pytest.mark.parametrize("option", ["--gates", "--prompts"])
-def test_two_files_for_one_option_are_refused(option, refused) -> None:
+@pytest.mark.parametrize("option", ["--gates", "--prompts", "--base", "--suite"])
+def test_two_values_for_one_option_are_refused(option, refused) -> None:
     assert f"{option} a and {option} b" in refused("bench", "--model=pans", option, "a", f"{option}=b")
 
 
@@ -223,7 +267,26 @@ def test_a_guessed_base_that_turns_out_faster_gives_no_verdict(tmp_path) -> None
     assert not (tmp_path / "report.md").exists()
 
 
+def test_a_folder_that_is_named_first_is_the_base_of_a_pipeline(cli, tmp_path) -> None:
+    assert cli("bench", "--model=pans", "--steps=1", "--limit=2", "--out=first") == 0
+    (tmp_path / "clips").mkdir()
+    for file in tmp_path.glob("first/pans/media/*.mp4"):
+        shutil.copy(file, tmp_path / "clips")
+    words = "--media=clips", "--domain=pans", "--model=pans", "--limit=2", "--report-only", "--out=out"
+    assert cli("bench", *words) == 0
+    assert (tmp_path / "out/report.md").exists()
+
+
 # Inputs
+
+
+@pytest.mark.parametrize(("line", "code"), [("# a comment\n\nscene {}", 0), ("Scene, {}", 2)])
+def test_a_file_of_prompts_counts_by_its_prompts(line, code, project, released, cli, capfd) -> None:
+    edited = Checkout(prompt_line=line)
+    assert run(Job(), edited, project) == [code]
+    assert run(Job(compare=()), edited, project) == [0, code]
+    assert capfd.readouterr().err.count("the text of prompt p001 differs") == (2 if code else 0)
+    assert cli("bench", f"--media={released}/out/{FUNCTION}", f"--prompts={project}/prompts.txt") == code
 
 
 @pytest.mark.parametrize("name", ["table.csv", "pans-1-steps/prompts.csv"])

@@ -174,7 +174,6 @@ def test_prompt_values_come_from_prompts_csv_where_it_has_them(tmp_path) -> None
         (put("generation", "suite", "version"), 2, ("suite version", "1", "2")),
         (put("generation", "suite", "seeds"), [1], ("seeds", "[0]", "[1]")),
         (put("generation", "suite", "own_noise"), False, ("noise", "true", "false")),
-        (put("generation", "prompts", "sha256"), "cd" * 32, ("sha256", "ab" * 32, "cd" * 32)),
         (put("generation", "prompts", "n"), 10, ("number of prompts", str(N), "10")),
         (put("generation", "media", "fps"), "24", ("frames a second", "8", "24")),
         (put("generation", "media", "video"), {"codec": "vp9"}, ("codec", "libx264", "vp9")),
