@@ -42,7 +42,7 @@ def write_experts(model: Sampler, folder: Path) -> None:
         guidance = 1.0
         grid = model.grid
         expert_of_step = model.expert_of_step
-    elif isinstance(model, Guided) and (len(teacher.experts) == 1 or model.settings.requested.copies_denoiser):
+    elif isinstance(model, Guided) and (len(teacher.experts) == 1 or model.settings.copies_denoiser):
         # A teacher, which is sampled with CFG. model.json has room for only one guidance weight, so the teacher must
         # have a single denoiser, or experts that are all copies of one denoiser.
         nets = teacher.experts

@@ -35,7 +35,7 @@ from pdmd.teachers.sources.lora_files import Loras, local_lora_file
 from pdmd.teachers.sources.model_files import TEACHER_BOUNDS
 from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.public_students import is_named_as_few_step_lora
-from pdmd.teachers.sources.sampling import Origin, merge_layers
+from pdmd.teachers.sources.sampling import Origin
 from pdmd.train.students.training_teacher import training_teacher
 
 LEAVE_OUT = "leave it out, or state a --lora-strength to apply it anyway"
@@ -187,8 +187,7 @@ def _second_distillations(source: ModelSource) -> list[str]:
     few_step = [name for name in source.loras if is_named_as_few_step_lora(name, base) or is_file_of_expert(name)]
     if source.is_distilled:
         return few_step
-    in_options = merge_layers([layer for layer in source.option_layers if layer.origin == Origin.OPTIONS])
-    added = [name for name in few_step if name in in_options.get("lora", ())]
+    added = [name for name in few_step if name in source.sampling.by(Origin.OPTIONS).lora]
     has_own_few_step_lora = len(added) < len(few_step)
     return added if has_own_few_step_lora else []
 

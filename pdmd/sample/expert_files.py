@@ -19,7 +19,7 @@ from pdmd.sample.added_loras import is_meant
 from pdmd.teachers.adapters.student_header import Header, by_transformer, read_header
 from pdmd.teachers.sources.lora_files import AS_STUDENT, local_lora_file, lora_file
 from pdmd.teachers.sources.model_source import ModelSource
-from pdmd.teachers.sources.sampling import EULER, Layer, uses_guidance
+from pdmd.teachers.sources.sampling import EULER, SamplingSettings, stated_by, uses_guidance
 
 
 @dataclass(frozen=True)
@@ -27,14 +27,14 @@ class ExpertFiles:
     """How LoRA files are sampled.
 
     options          the user's options, completed by the settings of the student's training
-    layers           the settings that the headers have contributed; a `Layer` is a dict of settings with its origin
+    from_headers     the settings that the headers have contributed
     boundaries       the noise levels between the experts; empty unless the experts take turns
     copies_denoiser  whether the experts share one denoiser, so that each needs a copy of it
     further_loras    with such copies, the files that are no experts, and go on top of each
     """
 
     options: dict[str, Any]
-    layers: list[Layer]
+    from_headers: SamplingSettings
     boundaries: Sequence[float] = ()
     copies_denoiser: bool = False
     further_loras: Sequence[str] = ()
@@ -48,8 +48,8 @@ def expert_files(source: ModelSource, headers: Sequence[Header]) -> ExpertFiles:
     """
     trained = as_trained(headers[0].grid, "the LoRA's header")
     options = _trained_options(source, trained)
-    values = source.teacher_settings | options  # all that is stated, in a settings file or as an option
-    steps = trained.values["steps"]
+    values = {**source.teacher_settings, **options}  # all that is stated, in a settings file or as an option
+    steps = trained.steps
     takes_euler_steps = values["scheduler"] == EULER
     keeps_grid = takes_euler_steps and not values.get("shift")
 
@@ -77,14 +77,14 @@ def expert_files(source: ModelSource, headers: Sequence[Header]) -> ExpertFiles:
         del options["grid"]
     keeps_boundaries = copies_denoiser or (keeps_grid and experts_take_turns)
     boundaries = headers[0].boundaries if keeps_boundaries else ()
-    strengths = Layer("in the order of the LoRAs' headers", options).only("lora_strength")
+    strengths = stated_by("in the order of the LoRAs' headers", options).only("lora_strength")
     further_loras = [name for name in source.loras if not read_header(lora_file(name))] if copies_denoiser else []
-    return ExpertFiles(options, [trained, strengths], boundaries, copies_denoiser, further_loras)
+    return ExpertFiles(options, trained | strengths, boundaries, copies_denoiser, further_loras)
 
 
-def as_trained(grid: Sequence[float], origin: str) -> Layer:
+def as_trained(grid: Sequence[float], origin: str) -> SamplingSettings:
     """Return the settings of a pdmd student with these noise levels: Euler steps, without guidance."""
-    return Layer(origin, {"scheduler": EULER, "steps": len(grid) - 1, "guidance": 1.0, "grid": grid})
+    return stated_by(origin, {"scheduler": EULER, "steps": len(grid) - 1, "guidance": 1.0, "grid": grid})
 
 
 def read_headers(loras: Sequence[str], downloads: bool) -> list[Header]:
@@ -102,7 +102,7 @@ def read_headers(loras: Sequence[str], downloads: bool) -> list[Header]:
     return headers
 
 
-def _trained_options(source: ModelSource, trained: Layer) -> dict[str, Any]:
+def _trained_options(source: ModelSource, trained: SamplingSettings) -> dict[str, Any]:
     """Return the user's options, completed by the settings that a LoRA was `trained` with. The LoRA files and their
     strengths are put in the order in which the transformers take them."""
     defaults = {key: value for key, value in trained.values.items() if not source.user_states(key)}

@@ -8,8 +8,8 @@ the options, and no guidance because of the LoRA.
 that pdmd recognises, such as SDXL-Turbo. Its "official" settings are those that its authors recommend.
 
 pdmd.json is a file of settings. A model's folder may have one, and the user may write one that names another model as
-its `base`. Its key `call` holds further arguments for the diffusers pipeline. What one origin states is a `Layer`. If
-several origins state a setting, the first in this list wins:
+its `base`. Its key `call` holds further arguments for the diffusers pipeline. If several
+origins state a setting, the first in this list wins:
 
 1. The options, or the arguments of `load_model`.
 2. The student's training, for its teacher under --with-teacher.
@@ -32,7 +32,7 @@ Several settings determine the noise levels, so one can displace another:
 - The levels of a pdmd student's LoRA are also dropped if the user sets a shift or another scheduler.
 """
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
@@ -53,11 +53,10 @@ from pdmd.teachers.sources.sampling import (
     EULER,
     LEVELS,
     SAMPLING_KEYS,
-    Layer,
     Origin,
-    RequestedSettings,
-    merge_layers,
+    SamplingSettings,
     split_keys,
+    stated_by,
     uses_guidance,
 )
 
@@ -68,7 +67,7 @@ FEW_STEPS = 8
 OPTIONS_OF_STUDENT = (*SIZE_KEYS, "lora", "lora_strength")
 
 
-def resolve(source: ModelSource, downloads: bool = True) -> RequestedSettings:
+def resolve(source: ModelSource, downloads: bool = True) -> SamplingSettings:
     """Return what is requested for a model. Raises UserError if the settings do not fit the model or each other.
 
     `source` describes the model's files and carries the user's options. `source.without_alias` is the model behind a
@@ -78,7 +77,7 @@ def resolve(source: ModelSource, downloads: bool = True) -> RequestedSettings:
     """
     if source.kind == FUNCTION:
         refuse_options(source.name, source.options)
-        return RequestedSettings()
+        return SamplingSettings()
     _check_options(source)
     if downloads:
         for name in source.loras:
@@ -91,8 +90,8 @@ def resolve(source: ModelSource, downloads: bool = True) -> RequestedSettings:
     if source.kind == PIPELINE:
         requested = _resolve_pipeline(source, downloads)
     else:  # any other teacher, such as a user's module, is sampled with pdmd's Euler steps
-        values = _with_sampler(source.options | {"scheduler": EULER})
-        requested = RequestedSettings(values, source.option_layers, source.teacher_settings, set(source.options))
+        decided = _decided(source.options | {"scheduler": EULER}, source.sampling.history)
+        requested = replace(decided, teacher_settings=source.teacher_settings, sampling_only=set(source.options))
     if source.options.get("negative_prompt") and not source.teacher_of and not _is_guided(source, requested):
         raise OptionError(
             f"{source.name} samples without guidance; leave out the negative prompt, or set a guidance above 1"
@@ -100,7 +99,7 @@ def resolve(source: ModelSource, downloads: bool = True) -> RequestedSettings:
     return requested
 
 
-def _is_guided(source: ModelSource, requested: RequestedSettings) -> bool:
+def _is_guided(source: ModelSource, requested: SamplingSettings) -> bool:
     """Return whether a teacher samples with CFG, at the requested scale or else at its default."""
     if requested.get("guidance") is not None:
         return uses_guidance(requested.get("guidance"))
@@ -113,7 +112,7 @@ def _is_guided(source: ModelSource, requested: RequestedSettings) -> bool:
     return uses_guidance(default_guidance(source, requested.pipeline_class))
 
 
-def _resolve_student(source: ModelSource) -> RequestedSettings:
+def _resolve_student(source: ModelSource) -> SamplingSettings:
     """Return the settings of a pdmd student. It is sampled as it was trained, but for its size and added LoRAs."""
     assert source.student
     fixed = [key for key in source.settings if key not in SIZE_KEYS] if source.student.lora else []
@@ -121,14 +120,17 @@ def _resolve_student(source: ModelSource) -> RequestedSettings:
         raise UserError(
             f"{source.folder / SETTINGS_FILE} can change only a student's size; remove {' and '.join(fixed)}"
         )
-    size = Layer(Origin.OWN_FILE, source.settings).only(*SIZE_KEYS)
-    layers = [size, as_trained(source.student.grid, Origin.TRAINING), *source.option_layers]
-    values, loras = _with_sampler(merge_layers(layers)), _loras_in(source.options)
-    added = added_loras(source, loras)
-    return RequestedSettings(values, layers, source.teacher_settings, set(source.options), added_loras=added)
+    size = stated_by(Origin.OWN_FILE, source.settings).only(*SIZE_KEYS)
+    stated = size | as_trained(source.student.grid, Origin.TRAINING) | source.sampling
+    return replace(
+        _decided(stated.values, stated.history),
+        teacher_settings=source.teacher_settings,
+        sampling_only=set(source.options),
+        added_loras=added_loras(source, _loras_in(source.options)),
+    )
 
 
-def _resolve_pipeline(source: ModelSource, downloads: bool) -> RequestedSettings:
+def _resolve_pipeline(source: ModelSource, downloads: bool) -> SamplingSettings:
     """Return the settings of a diffusers pipeline, with or without LoRAs."""
     from pdmd.sample.foreign import choice, unused_options  # loads diffusers
 
@@ -136,16 +138,16 @@ def _resolve_pipeline(source: ModelSource, downloads: bool) -> RequestedSettings
     filled = _fill_from_loras(source, downloads)
     options, public, experts = filled.options, filled.public, filled.experts
 
-    # `values` decide how the model is sampled. `layers` only tell the user where each value comes from.
-    model_layer = _model_layer(source.without_alias)
-    in_files = _with_model_settings(source, model_layer, filled.teacher_settings)
+    # `values` decide how the model is sampled. `history` only tells the user where each value comes from.
+    of_model = _settings_of(source.without_alias)
+    in_files = _with_model_settings(source, of_model, filled.teacher_settings)
     values = in_files | options
-    users_file = Layer(Origin.TRAINING if source.teacher_of else Origin.YOUR_FILE, source.teacher_settings)
-    layers = [model_layer, *filled.lora_layers, users_file, *source.option_layers]
+    users_file = stated_by(Origin.TRAINING if source.teacher_of else Origin.YOUR_FILE, source.teacher_settings)
+    history = list((of_model | filled.from_loras | users_file | source.sampling).history)
 
     # Choose between pdmd's Euler steps and the pipeline's own loop.
     pipeline_class = choice.class_of(source, public)
-    sampler = choice.sampler_of(source, values, public)  # a Layer, which is empty if `values` decide
+    sampler = choice.sampler_of(source, values, public)  # empty if `values` decide
     if pipeline_class and not source.teacher_of:
         choice.explain_guidance(source.name, pipeline_class, values)
 
@@ -153,18 +155,18 @@ def _resolve_pipeline(source: ModelSource, downloads: bool) -> RequestedSettings
     if pipeline_class and not source.without_alias.student:
         predicts_noise = source.pipeline.predicts_noise
         values = choice.unpack_settings(pipeline_class, in_files, options, predicts_noise)
-        layers = [choice.unpack_layer(pipeline_class, layer, predicts_noise) for layer in layers]
+        history = [(origin, choice.unpack_stated(pipeline_class, stated, predicts_noise)) for origin, stated in history]
 
     # Separate the LoRAs that make the model what it is from those that go on top of it, such as a style.
     own, added = _split_loras(source, values, experts)
     report_own_loras(source, own)
     if source.teacher_of and own.files and added.files:  # each origin's strength is only for its own files
         values["lora_strength"] = own.strengths + added.strengths
-        layers = [*map(_without_strength, layers), Layer(Origin.OPTIONS, values).only("lora_strength")]
+        history = [(origin, _without_strength(stated)) for origin, stated in history]
+        history.append((Origin.OPTIONS, {"lora_strength": values["lora_strength"]}))
 
-    requested = RequestedSettings(
-        values=_with_sampler({**values, **sampler.values}),
-        layers=[sampler, *layers],
+    requested = replace(
+        _decided(values | sampler.values, [*sampler.history, *history]),
         teacher_settings=filled.teacher_settings,
         sampling_only=set(options),
         pipeline_class=pipeline_class,
@@ -185,7 +187,7 @@ class _Filled:
 
     teacher_settings: Values  # those that training would follow too, such as a size in a pdmd.json
     options: Values  # those for sampling only, such as --steps
-    lora_layers: list[Layer] = field(default_factory=list)  # what the LoRAs state, also where the user's value wins
+    from_loras: SamplingSettings = field(default_factory=SamplingSettings)  # also where the user's value wins
     experts: ExpertFiles | None = None  # set if the LoRAs are the files of a student that pdmd has trained
     public: PublicStudent | None = None  # set if the model or a LoRA is a known few-step model, such as SDXL-Turbo
 
@@ -193,18 +195,18 @@ class _Filled:
 def _fill_from_loras(source: ModelSource, downloads: bool) -> _Filled:
     """Fill the gaps from the headers of a pdmd student's LoRA files, and then from a public student's official
     settings. Training ignores both, so a student's teacher does too."""
-    filled = _Filled(source.teacher_settings, source.options)
+    filled = _Filled(dict(source.teacher_settings), source.options)
     if source.teacher_of:
         return filled
     if headers := read_headers(source.loras, downloads):
         experts = expert_files(source, headers)
-        filled = replace(filled, options=experts.options, lora_layers=experts.layers, experts=experts)
+        filled = replace(filled, options=experts.options, from_loras=experts.from_headers, experts=experts)
     has_fixed_levels = "grid" in filled.options
     public = None if has_fixed_levels else _public_student(source, filled.options)
     if public is None:
         return filled
-    teacher_settings, options = _with_official_defaults(source, filled.options, merge_layers(public.layers))
-    return _Filled(teacher_settings, options, [*public.layers, *filled.lora_layers], filled.experts, public)
+    teacher_settings, options = _with_official_defaults(source, filled.options, public.sampling.values)
+    return _Filled(teacher_settings, options, public.sampling | filled.from_loras, filled.experts, public)
 
 
 def _public_student(source: ModelSource, options: Values) -> PublicStudent | None:
@@ -232,15 +234,15 @@ def _with_official_defaults(source: ModelSource, options: Values, official: Valu
         defaults.pop("timesteps", None)
 
     default_settings, default_options = split_keys(defaults)
-    return source.teacher_settings | default_settings, default_options | options
+    return {**source.teacher_settings, **default_settings}, default_options | options
 
 
 def _split_loras(source: ModelSource, values: Values, experts: ExpertFiles | None) -> tuple[Loras, Loras]:
     """Return a pipeline's own LoRAs, and those that go on top of all its experts. Usually all are its own."""
     loras = _loras_in(values)
     if source.teacher_of:  # a teacher's own LoRAs are those that it had in the student's training
-        later_layers = [layer for layer in source.option_layers if layer.origin != Origin.TRAINING]
-        return _loras_in(_options_from(source, Origin.TRAINING)), _loras_in(merge_layers(later_layers))
+        later = source.sampling.by(*(origin for origin in Origin if origin != Origin.TRAINING))
+        return _loras_in(source.sampling.by(Origin.TRAINING).values), _loras_in(later.values)
     if experts and experts.further_loras:  # the files of a student's experts, and other files to go on top of them
         return loras.only(set(loras.files) - set(experts.further_loras)), loras.only(experts.further_loras)
     # A pdmd.json may add LoRAs to a student with several experts. A single file goes on top of all the experts, and
@@ -255,56 +257,53 @@ def _loras_in(values: Mapping[str, Any]) -> Loras:
     return Loras(values.get("lora", ()), values.get("lora_strength", 1.0))
 
 
-def _without_strength(layer: Layer) -> Layer:
-    return replace(layer, values={key: value for key, value in layer.values.items() if key != "lora_strength"})
+def _without_strength(stated: Mapping[str, Any]) -> Values:
+    return {key: value for key, value in stated.items() if key != "lora_strength"}
 
 
-def _with_model_settings(source: ModelSource, model_layer: Layer, teacher_settings: Values) -> Values:
+def _with_model_settings(source: ModelSource, of_model: SamplingSettings, teacher_settings: Values) -> Values:
     """Return the model's own settings with the `teacher_settings` on top, apart from displaced steps and levels."""
-    settings = merge_layers([model_layer])
+    settings = of_model.values
     if _has_levels_in_users_file(source):
         settings = _without_steps(settings)
     settings |= teacher_settings
-    if settings.get("call") and "timesteps" in _options_from(source, Origin.OPTIONS):
+    if settings.get("call") and "timesteps" in source.sampling.by(Origin.OPTIONS).requested:
         settings["call"] = {name: value for name, value in settings["call"].items() if name not in LEVELS}
     return settings
 
 
-def _model_layer(model: ModelSource) -> Layer:
+def _settings_of(model: ModelSource) -> SamplingSettings:
     """Return the settings that a model brings along, which are usually those of its pdmd.json.
 
     A pdmd student that is a LoRA brings the settings of its base, with the steps and the guidance of its training.
     """
     if not (model.student and model.student.lora):
-        return Layer(Origin.OWN_FILE, model.settings)
+        return stated_by(Origin.OWN_FILE, model.settings)
     trained = as_trained(model.student.grid, Origin.TRAINING).only("steps", "guidance")
-    return Layer(Origin.TRAINING, {**model.pipeline.settings, **trained.values})
+    return stated_by(Origin.TRAINING, {**model.pipeline.settings, **trained.values})
 
 
-def _with_sampler(stated: Values) -> Values:
-    """Return the settings with a `sampler`, if their `scheduler` is a name such as "LCMScheduler" or EULER.
+def _decided(winners: Values, history: Sequence[tuple[str, Mapping[str, Any]]]) -> SamplingSettings:
+    """Return the settings with the values that have won, without those that stand for a default.
 
-    The scheduler becomes a configuration, which pdmd's own Euler steps do not need. Values that stand for a default are
-    left out.
+    A `scheduler` that is a name, such as "LCMScheduler" or EULER, gives the `sampler`. The scheduler then becomes a
+    configuration, which pdmd's own Euler steps do not need.
     """
-    values = dict(stated)
+    values = dict(winners)
     scheduler = values.get("scheduler")
     if isinstance(scheduler, str):
         values.setdefault("sampler", scheduler)
         values["scheduler"] = None if scheduler == EULER else {"_class_name": scheduler}
     for key in "steps", "timesteps":
         values[key] = values.get(key) or None  # 0 and [] stand for the default
-    return {key: value for key, value in values.items() if value is not None}
-
-
-def _options_from(source: ModelSource, origin: Origin) -> Values:
-    return merge_layers([layer for layer in source.option_layers if layer.origin == origin])
+    values = {key: value for key, value in values.items() if value is not None}
+    return SamplingSettings(**values, requested=tuple(values), history=tuple(history))
 
 
 def _has_levels_in_users_file(source: ModelSource) -> bool:
     """Return whether the user's pdmd.json states timesteps or sigmas, which replace the base's number of steps."""
     call = source.teacher_settings.get("call") or {}
-    return bool(_options_from(source, Origin.YOUR_FILE).get("timesteps") or call.keys() & LEVELS)
+    return bool(source.sampling.by(Origin.YOUR_FILE).timesteps or call.keys() & LEVELS)
 
 
 def _without_steps(settings: Values) -> Values:
@@ -351,7 +350,7 @@ def _check_options_of_student(name: str, options: Values) -> None:
         raise OptionError(f"{name} is a student: its steps are fixed, and it takes no guidance or negative prompt")
 
 
-def _check_unknown_student(source: ModelSource, requested: RequestedSettings) -> None:
+def _check_unknown_student(source: ModelSource, requested: SamplingSettings) -> None:
     """Raise UserError if a model or a LoRA that pdmd does not know is made for few steps, and would get the steps, the
     guidance or the timesteps of an ordinary model."""
     model = source.without_alias
@@ -384,7 +383,7 @@ def _check_unknown_student(source: ModelSource, requested: RequestedSettings) ->
         warn(f"{lora} seems to be a few-step LoRA, but gets the teacher's timesteps; give the LoRA's {spacing}")
 
 
-def _states_spacing(source: ModelSource, requested: RequestedSettings) -> bool:
+def _states_spacing(source: ModelSource, requested: SamplingSettings) -> bool:
     """Return whether the user has chosen how the steps are spaced. A single step needs no spacing."""
     if requested.get("steps") == 1 or any(requested.pick(*LEVELS).values()):
         return True

@@ -42,7 +42,7 @@ from pdmd.teachers.families.module_fingerprint import coarse_sha256, weights_sha
 from pdmd.teachers.interface import Guidance, Images, TokenLimit
 from pdmd.teachers.solvers import expert_flow, guided_flow, noise
 from pdmd.teachers.sources.built_in import BUILT_IN
-from pdmd.teachers.sources.sampling import EULER, RequestedSettings, SamplingSettings
+from pdmd.teachers.sources.sampling import EULER, SamplingSettings
 
 #: A teacher warms up with this many steps: all of them could take minutes.
 WARM_UP_STEPS = 2
@@ -306,7 +306,7 @@ class Student(Sampler):
 
     @property
     def identity(self) -> dict[str, Any]:
-        identity = self._identity | self.settings.pick("sampler", "steps", "grid", "guidance")
+        identity = self._identity | self.settings.in_effect("sampler", "steps", "grid", "guidance")
         caller_had_access = bool(self._loaded_sha256)
         if caller_had_access:  # the caller may have changed the experts
             sha256 = self._experts_sha256()
@@ -348,7 +348,7 @@ class Guided(Sampler):
         settings: SamplingSettings | None = None,
     ) -> None:
         super().__init__(
-            teacher, teacher.name, settings or guided_settings(teacher, RequestedSettings({"steps": steps}))
+            teacher, teacher.name, settings or guided_settings(teacher, SamplingSettings(steps=steps or 0))
         )
         self.compute = compute or Compute()
 
@@ -371,7 +371,7 @@ class Guided(Sampler):
         The shift and the guidance are read from the teacher, which a caller may have changed in memory.
         """
         weights = self.teacher.identity()
-        identity = weights | self.settings.pick("sampler", "steps")
+        identity = weights | self.settings.in_effect("sampler", "steps")
         identity |= {"shift": self.teacher.shift, "guidance": self.guidance}
         identity |= self.compute.stated_with(weights)  # the device and the dtype
 
@@ -381,7 +381,7 @@ class Guided(Sampler):
             identity["untrained"] = self.untrained
         if checksum := self.teacher.first_sample:  # if the user's code makes the samples, it reveals a change there
             identity["first_sample"] = checksum
-        for name, value in self.settings.pick("prompt_suffix", "grid").items():
+        for name, value in self.settings.in_effect("prompt_suffix", "grid").items():
             if value:
                 identity[name] = value
         return identity
@@ -465,21 +465,21 @@ class PredictorCorrector(Guided):
 # Setting a sampler up
 
 
-def student_settings(teacher: Teacher, requested: RequestedSettings, grid: Sequence[float]) -> SamplingSettings:
+def student_settings(teacher: Teacher, requested: SamplingSettings, grid: Sequence[float]) -> SamplingSettings:
     """Return the complete settings of a student with the noise levels `grid`, which runs on this teacher."""
     return requested.completed(
         **format_settings(teacher), sampler=EULER, steps=len(grid) - 1, grid=list(grid), guidance=1.0
     )
 
 
-def guided_settings(teacher: Teacher, requested: RequestedSettings) -> SamplingSettings:
+def guided_settings(teacher: Teacher, requested: SamplingSettings) -> SamplingSettings:
     """Return the complete settings of a teacher that was loaded as `requested`."""
-    steps = requested.get("steps") or teacher.steps
+    steps = requested.steps or teacher.steps
     return requested.completed(
         **format_settings(teacher),
-        sampler=requested.get("sampler") or EULER,
+        sampler=requested.sampler or EULER,
         steps=steps,
-        grid=_grid_if_it_fits(requested.get("grid"), steps),
+        grid=_grid_if_it_fits(requested.grid, steps),
         guidance=teacher.guidance,
         negative_prompt=teacher.negative_prompt_text,
     )

@@ -3,7 +3,7 @@
     Euler, 2 steps (your options); no guidance (default). Overridden: 4 steps (the LoRA's name)
 
 An origin is a place that can state settings, such as the command line, a model's pdmd.json or a LoRA. The settings keep
-what each origin has requested, as one `Layer` for each. A value is attributed to the strongest origin that requested
+what each origin has requested in their `history`. A value is attributed to the strongest origin that requested
 it, and a requested value that is not in effect counts as overridden.
 """
 
@@ -15,7 +15,6 @@ from pdmd.teachers.interface import Guidance
 from pdmd.teachers.sources.lora_files import short_name
 from pdmd.teachers.sources.sampling import (
     SPACING_OPTIONS,
-    Layer,
     Origin,
     SamplingSettings,
     effective_shift,
@@ -87,8 +86,8 @@ class Setting:
 def _requested(settings: SamplingSettings) -> list[Setting]:
     """Return what any origin has requested, whether or not it is used. The strongest origin is last."""
     requested = []
-    for layer in settings.requested.layers:
-        requested += _settings_in(layer)
+    for origin, stated in settings.history:
+        requested += _settings_in(stated, origin)
     return requested
 
 
@@ -105,7 +104,7 @@ def _used(settings: SamplingSettings) -> list[Setting]:
 
     requested = _requested(settings)
     used = []
-    for setting in _settings_in(Layer(Origin.DEFAULT, values)):
+    for setting in _settings_in(values, Origin.DEFAULT):
         requests = [request for request in requested if request == setting]
         used.append(requests[-1] if requests else setting)
     return used
@@ -123,9 +122,9 @@ def _overridden(settings: SamplingSettings) -> list[Setting]:
     return overridden
 
 
-def _settings_in(layer: Layer) -> list[Setting]:
-    """Return the PRINTED settings that one layer states, in that order. Empty values are left out."""
-    values = _normalised(layer.values)
+def _settings_in(stated: Mapping[str, Any], origin: str) -> list[Setting]:
+    """Return the PRINTED settings that one origin states, in that order. Empty values are left out."""
+    values = _normalised(stated)
     settings = []
     for key in PRINTED:
         if key == "scheduler":
@@ -136,7 +135,7 @@ def _settings_in(layer: Layer) -> list[Setting]:
             items = values.get("lora", [])
         else:
             items = [values[key]] if values.get(key) else []
-        settings += [Setting(key, item, layer.origin) for item in items]
+        settings += [Setting(key, item, origin) for item in items]
     return settings
 
 

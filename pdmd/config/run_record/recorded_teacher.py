@@ -27,7 +27,6 @@ from pdmd.teachers.sources.model_files import PIN
 from pdmd.teachers.sources.model_source import ModelSource, find_model
 from pdmd.teachers.sources.moved_files import EARLIER_PLACES
 from pdmd.teachers.sources.recorded_loras import RecordedLoras
-from pdmd.teachers.sources.sampling import Origin
 from pdmd.upgrade.defaults import stock_defaults
 from pdmd.upgrade.identities import recounted_guidance
 from pdmd.upgrade.runs import UNRECORDED
@@ -41,7 +40,7 @@ def teacher_as_begun(source: ModelSource, begun_with: Mapping[str, Any]) -> Mode
     guidance = recounted_guidance(source.files.class_name, begun_with.get("teacher"))
     source = replace(source, recorded_loras=RecordedLoras.of_run(begun_with), recorded_guidance=guidance)
     defaults = stock_defaults(source, begun_with.get("teacher"))
-    return source.with_teacher_settings(Origin.TRAINING, defaults) if defaults else source
+    return source.with_teacher_settings(defaults) if defaults else source
 
 
 def is_same_teacher(begun_with: Mapping[str, Any], identities: Iterable[Mapping[str, Any]]) -> bool:

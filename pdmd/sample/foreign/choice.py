@@ -6,9 +6,8 @@
    `call` with further arguments for the pipeline. Some of these stand for one of pdmd's settings:
    `num_inference_steps` is `steps`, for example.
 
-resolve.py calls both while it collects a model's settings. A `Layer` is a dict of settings together with their origin,
-such as "default". A `PublicStudent` is a few-step model by others that pdmd recognises, such as FastWan. "Levels" are
-timesteps or sigmas that the settings list one by one.
+resolve.py calls both while it collects a model's settings. A `PublicStudent` is a few-step model by others that pdmd
+recognises, such as FastWan. "Levels" are timesteps or sigmas that the settings list one by one.
 """
 
 from collections.abc import Mapping
@@ -25,7 +24,7 @@ from pdmd.teachers.sources.kinds import pipeline_class
 from pdmd.teachers.sources.model_files import SETTINGS_FILE
 from pdmd.teachers.sources.model_source import SCHEDULER_CONFIG, ModelSource
 from pdmd.teachers.sources.public_students import FASTWAN, PublicStudent
-from pdmd.teachers.sources.sampling import EULER, LEVELS, Layer, Origin, split_keys
+from pdmd.teachers.sources.sampling import EULER, LEVELS, Origin, SamplingSettings, split_keys, stated_by
 
 #: The pipelines for which pdmd's Euler steps give the same samples, and can make them in batches. Wan's pipeline is not
 #: among them, because it spaces its steps differently.
@@ -33,25 +32,25 @@ SAME_AS_EULER = ("QwenImagePipeline", "ZImagePipeline")
 FLOW_EULER = "FlowMatchEulerDiscreteScheduler"
 
 
-def sampler_of(source: ModelSource, values: Mapping[str, Any], public: PublicStudent | None) -> Layer:
-    """Choose the sampler for a pipeline with these settings, and return it as a layer.
+def sampler_of(source: ModelSource, values: Mapping[str, Any], public: PublicStudent | None) -> SamplingSettings:
+    """Choose the sampler for a pipeline with these settings, and return the setting that says so.
 
-    The layer {"sampler": EULER} chooses pdmd's Euler steps. An empty layer leaves the choice to the setting
+    The `sampler` EULER stands for pdmd's Euler steps. Empty settings leave the choice to the setting
     `scheduler`; without that setting, the pipeline is called with its own scheduler. Raises UserError if a student of
     pdmd is given another scheduler or timesteps.
     """
     files = source.pipeline.files
     scheduler = values.get("scheduler")
     has_levels = values.get("timesteps") or (values.get("call") or {}).keys() & LEVELS
-    euler = Layer(Origin.DEFAULT, {"sampler": EULER})
-    left_to_scheduler = Layer(Origin.DEFAULT, {})
+    euler = stated_by(Origin.DEFAULT, {"sampler": EULER})
+    left_to_scheduler = SamplingSettings()
 
     # Some models leave no choice.
     is_based_on_student = source.without_alias.student
     if is_based_on_student and (scheduler not in (None, EULER) or has_levels):
         raise OptionError(f"{source.name} is based on a student of pdmd, which takes no other scheduler or timesteps")
     if public is FASTWAN:
-        return left_to_scheduler if scheduler else Layer(Origin.OFFICIAL, {"sampler": FastWanScheduler.__name__})
+        return left_to_scheduler if scheduler else stated_by(Origin.OFFICIAL, {"sampler": FastWanScheduler.__name__})
     if is_based_on_student:
         return euler
     if files.is_modular:
@@ -62,13 +61,13 @@ def sampler_of(source: ModelSource, values: Mapping[str, Any], public: PublicStu
     # For all others, the settings decide. A flow takes Euler steps at stated levels, as it does with a stated shift.
     # pdmd's own steps cannot follow such levels, so it gets diffusers' scheduler.
     if has_levels and scheduler is None and _has_solver_for_flows(source):
-        return Layer("for the stated levels", {"scheduler": FLOW_EULER})
+        return stated_by("for the stated levels", {"scheduler": FLOW_EULER})
     if values.get("timesteps") and scheduler == EULER and not source.pipeline.predicts_noise:
-        return Layer("for the stated levels", {"scheduler": FLOW_EULER})
+        return stated_by("for the stated levels", {"scheduler": FLOW_EULER})
     if scheduler is not None or has_levels:
         return left_to_scheduler
     if values.get("shift"):
-        return Layer("for the stated shift", euler.values)
+        return stated_by("for the stated shift", euler.values)
     return euler if _defaults_to_euler(source, values) else left_to_scheduler
 
 
@@ -138,18 +137,16 @@ def _count_steps(key: str, numbers: object, predicts_noise: bool) -> int:
     return len(numbers) - 1 if has_final_sigma else len(numbers)
 
 
-def unpack_layer(pipeline_type: Any, layer: Layer, predicts_noise: bool) -> Layer:
-    """Apply `unpack_settings` to one layer. If that fails, return the layer without its `call`.
+def unpack_stated(pipeline_type: Any, stated: Mapping[str, Any], predicts_noise: bool) -> dict[str, Any]:
+    """Apply `unpack_settings` to what one origin has `stated`. If that fails, return it without its `call`.
 
     The caller has unpacked the settings that take effect already, which reports any mistake in them. So an error here
-    comes from a `call` that another layer has replaced, and does not matter.
+    comes from a `call` that another origin has replaced, and does not matter.
     """
     try:
-        settings, options = split_keys(layer.values)
-        return Layer(layer.origin, unpack_settings(pipeline_type, settings, options, predicts_noise))
+        return unpack_settings(pipeline_type, *split_keys(stated), predicts_noise)
     except UserError:
-        other_keys = layer.values.keys() - {"call"}
-        return layer.only(*other_keys)
+        return {key: value for key, value in stated.items() if key != "call"}
 
 
 def explain_guidance(name: str, pipeline_type: Any, values: Mapping[str, Any]) -> None:

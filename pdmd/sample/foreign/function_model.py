@@ -26,7 +26,7 @@ from pdmd.sample.stopwatch import WHOLE_SAMPLE, Stopwatch
 from pdmd.teachers import Compute, References
 from pdmd.teachers.interface import CONFIGURATION, Images
 from pdmd.teachers.sources.model_source import FUNCTION, ModelSource
-from pdmd.teachers.sources.sampling import RequestedSettings, SamplingSettings
+from pdmd.teachers.sources.sampling import SamplingSettings
 
 #: The frame rate of clips if the function states none.
 DEFAULT_FPS = 16
@@ -152,10 +152,10 @@ def of_function(make: Callable[..., Any], compute: Compute) -> FunctionModel:
     name = getattr(make, "__name__", type(make).__name__).strip("<>")
     code = getattr(make, "__code__", None)
     file = Path(code.co_filename) if code and Path(code.co_filename).is_file() else None
-    return FunctionModel(make, name, _settings_of(make, RequestedSettings()), compute, file)
+    return FunctionModel(make, name, _settings_of(make, SamplingSettings()), compute, file)
 
 
-def load_function(source: ModelSource, requested: RequestedSettings, compute: Compute) -> FunctionModel:
+def load_function(source: ModelSource, requested: SamplingSettings, compute: Compute) -> FunctionModel:
     """Run the file of a source such as mine.py:make, and return the model of its function.
 
     Raises UserError if the file fails, or has no such function.
@@ -169,7 +169,7 @@ def load_function(source: ModelSource, requested: RequestedSettings, compute: Co
     return model
 
 
-def _settings_of(make: Callable[..., Any], requested: RequestedSettings) -> SamplingSettings:
+def _settings_of(make: Callable[..., Any], requested: SamplingSettings) -> SamplingSettings:
     """Return the settings of a function, which can state only its domain and its frame rate."""
     domain, fps = str(getattr(make, "domain", "open")), getattr(make, "fps", DEFAULT_FPS)
     return requested.completed(

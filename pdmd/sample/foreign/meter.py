@@ -178,11 +178,11 @@ def _timestep_difference(settings: SamplingSettings, schedule: Schedule, is_flow
 def _guidance_difference(settings: SamplingSettings, schedule: Schedule) -> str:
     """Describe a stated guidance that has no effect. Returns "" if all is well."""
     has_cfg = schedule.guidance == GuidanceKind.CFG
-    if not uses_guidance(settings.guidance) or "guidance" not in settings.requested.values:
+    if not uses_guidance(settings.guidance) or "guidance" not in settings.requested:
         return ""
     # A guidance-distilled network takes a scale as an input, which comes from the pipeline's `guidance_scale`. In a
     # pipeline that also has `true_cfg_scale`, the stated guidance goes there instead, and so misses that input.
-    sets_embedded_scale = GuidanceConvention.of(settings.requested.pipeline_class).argument == "guidance_scale"
+    sets_embedded_scale = GuidanceConvention.of(settings.pipeline_class).argument == "guidance_scale"
     if has_cfg or (schedule.guidance == GuidanceKind.EMBEDDED and sets_embedded_scale):
         return ""
     return (

@@ -25,10 +25,10 @@ from pdmd.teachers.interface import AS_PIPELINE, AS_PIXELS, AS_TOKENS
 from pdmd.teachers.load_pipeline import own_family
 from pdmd.teachers.sources.kinds import call_parameters, length_argument
 from pdmd.teachers.sources.model_source import ModelSource
-from pdmd.teachers.sources.sampling import RequestedSettings
+from pdmd.teachers.sources.sampling import SamplingSettings
 
 
-def noise_order(source: ModelSource, requested: RequestedSettings, takes_image: bool) -> str:
+def noise_order(source: ModelSource, requested: SamplingSettings, takes_image: bool) -> str:
     """Return the order of the noise that a pipeline starts from, which is usually the order of its students.
 
     The pipeline keeps its own order if that is requested, or if it mixes an image into its first latents.

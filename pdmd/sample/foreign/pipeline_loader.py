@@ -1,6 +1,6 @@
 """Loads a diffusers pipeline that samples with its own loop, with the requested LoRAs, scheduler and guidance.
 
-`load_pipeline_model` gets the `RequestedSettings`, which have only what the user or the model's files have stated, such
+`load_pipeline_model` gets the settings that the user or the model's files have requested, such
 as 4 steps. It fills in the rest from the pipeline's defaults, and returns a `PipelineModel`. On the way it collects the
 model's "identity": the checksums and options by which the benchmark decides whether stored samples can be reused.
 
@@ -47,7 +47,6 @@ from pdmd.teachers.sources.published import with_overrides
 from pdmd.teachers.sources.sampling import (
     KEYS_WITH_DEFAULTS,
     LEVELS,
-    RequestedSettings,
     SamplingSettings,
     uses_guidance,
 )
@@ -56,7 +55,7 @@ from pdmd.teachers.sources.sampling import (
 UNSHIFTED = {"levels": "as stated"}
 
 
-def load_pipeline_model(source: ModelSource, requested: RequestedSettings, compute: Compute) -> PipelineModel:
+def load_pipeline_model(source: ModelSource, requested: SamplingSettings, compute: Compute) -> PipelineModel:
     """Load a pipeline as a model.
 
     Raises UserError if the pipeline cannot be loaded, or if its scheduler cannot follow a setting.
@@ -65,7 +64,7 @@ def load_pipeline_model(source: ModelSource, requested: RequestedSettings, compu
     hide_bars()
     name = Path(source.name).name
     dtype = getattr(torch, compute.dtype)
-    lora_files = [str(lora_file(lora)) for lora in requested.loras]
+    lora_files = [str(lora_file(lora)) for lora in requested.lora]
 
     # Read the weights, and complete the settings with the pipeline's defaults.
     files = source.pipeline.downloaded().files
@@ -77,7 +76,7 @@ def load_pipeline_model(source: ModelSource, requested: RequestedSettings, compu
         merge(pipeline, denoisers(pipeline), lora_files, settings.lora_strength, name, settings)
         identity["fine_tune"] = identity_of(lora_files, settings.lora_strength)
     settings, scheduler_identity = _set_scheduler(pipeline, name, settings)
-    identity |= scheduler_identity | settings.pick("scheduler")
+    identity |= scheduler_identity | settings.in_effect("scheduler")
     _set_guiders(pipeline, settings)
 
     pipeline.set_progress_bar_config(disable=True)
@@ -87,7 +86,7 @@ def load_pipeline_model(source: ModelSource, requested: RequestedSettings, compu
     return PipelineModel(pipeline, source, name, settings, compute, identity)
 
 
-def _complete_settings(source: ModelSource, pipeline: Any, requested: RequestedSettings) -> SamplingSettings:
+def _complete_settings(source: ModelSource, pipeline: Any, requested: SamplingSettings) -> SamplingSettings:
     """Return the requested settings, with the pipeline's defaults for whatever nobody has stated."""
     values = with_overrides(arguments.default_settings(pipeline), requested.pick(*KEYS_WITH_DEFAULTS)).stated
     if requested.get("sampler") == FastWanScheduler.__name__:
@@ -123,7 +122,7 @@ def _set_scheduler(pipeline: Any, name: str, settings: SamplingSettings) -> tupl
     if settings.sampler == FastWanScheduler.__name__:
         pipeline.scheduler = FastWanScheduler()
     if getattr(pipeline, "scheduler", None) is None:
-        if settings.scheduler or settings.shift or settings.pick(*LEVELS):
+        if settings.scheduler or settings.shift or settings.in_effect(*LEVELS):
             raise OptionError(f"{name} has no scheduler to change; remove scheduler, shift and timesteps")
         return settings, {}
     try:
@@ -132,7 +131,7 @@ def _set_scheduler(pipeline: Any, name: str, settings: SamplingSettings) -> tupl
             chosen = chosen_scheduler(pipeline.scheduler, settings.scheduler, settings.shift)
             pipeline.scheduler = chosen
             settings = _with_final_zero(settings, chosen, name)
-            levels = settings.pick(*LEVELS)
+            levels = settings.in_effect(*LEVELS)
             if levels:
                 pipeline.scheduler = with_levels(pipeline, levels)
             check_steps(pipeline, settings.steps, levels)
@@ -161,6 +160,6 @@ def _with_final_zero(settings: SamplingSettings, scheduler: Any, name: str) -> S
 
 def _set_guiders(pipeline: Any, settings: SamplingSettings) -> None:
     """Give the requested guidance to a pipeline's guider, if it has one. Others get it as an argument of the call."""
-    if "guidance" in settings.requested.values and not isinstance(settings.guidance, Sequence):
+    if "guidance" in settings.requested and not isinstance(settings.guidance, Sequence):
         for part, guider in arguments.stock_parts(pipeline, settings.guidance).items():
             setattr(pipeline, part, guider)

@@ -82,7 +82,7 @@ class PipelineModel:
 
     def __post_init__(self) -> None:
         settings = self.settings
-        self.levels = settings.pick(*LEVELS)  # the stated "timesteps" or "sigmas"; usually empty
+        self.levels = settings.in_effect(*LEVELS)  # the stated "timesteps" or "sigmas"; usually empty
         self.sampling = in_words(settings)
         self.noise_order = settings.noise or AS_PIPELINE  # how a seed's random numbers fill the latent (noise.py)
         self.size = settings.height, settings.width  # 0 where only the pipeline's call knows them
@@ -118,8 +118,8 @@ class PipelineModel:
     @property
     def identity(self) -> dict[str, Any]:
         """What determines the samples: the weights, the settings, the arguments of the call, and `compute`."""
-        sampler = self.settings.pick("sampler", "steps", "guidance")
-        stated = self.settings.pick("shift", "negative_prompt", "prompt_suffix", *LEVELS)
+        sampler = self.settings.in_effect("sampler", "steps", "guidance")
+        stated = self.settings.in_effect("shift", "negative_prompt", "prompt_suffix", *LEVELS)
         stated = {key: value for key, value in stated.items() if value}
         if self.noise_order != AS_PIPELINE:
             stated["noise"] = self.noise_order

@@ -10,10 +10,10 @@ from pdmd.teachers.sources.kinds import call_parameters, length_argument
 from pdmd.teachers.sources.model_files import SETTINGS_FILE
 from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.public_students import FASTWAN, PublicStudent
-from pdmd.teachers.sources.sampling import EULER, RequestedSettings, effective_shift, uses_guidance
+from pdmd.teachers.sources.sampling import EULER, SamplingSettings, effective_shift, uses_guidance
 
 
-def check_pipeline(source: ModelSource, requested: RequestedSettings, public: PublicStudent | None) -> None:
+def check_pipeline(source: ModelSource, requested: SamplingSettings, public: PublicStudent | None) -> None:
     """Raise UserError for the first requested setting that would have no effect."""
     _check_steps(source, requested)
     if "shift" in requested.sampling_only:
@@ -43,7 +43,7 @@ def _guider_config(source: ModelSource) -> dict[str, Any] | None:
     return None if guider is None else dict(guider.config)
 
 
-def _check_steps(source: ModelSource, requested: RequestedSettings) -> None:
+def _check_steps(source: ModelSource, requested: SamplingSettings) -> None:
     own_sigmas, steps = source.pipeline.files.options.get(OWN_SIGMAS), requested.get("steps")
     if isinstance(own_sigmas, list) and steps not in (None, len(own_sigmas)) and not requested.get("sigmas"):
         raise OptionError(
@@ -52,7 +52,7 @@ def _check_steps(source: ModelSource, requested: RequestedSettings) -> None:
         )
 
 
-def _check_shift(source: ModelSource, requested: RequestedSettings, public: PublicStudent | None) -> None:
+def _check_shift(source: ModelSource, requested: SamplingSettings, public: PublicStudent | None) -> None:
     if source.pipeline.predicts_noise:
         raise OptionError(f"{source.name} is not a flow model, so it has no time shift; leave out --shift")
     is_shift_overruled = effective_shift(requested.values) != requested.get("shift")
@@ -61,7 +61,7 @@ def _check_shift(source: ModelSource, requested: RequestedSettings, public: Publ
         raise OptionError(f"{source.name} has its own timesteps, which --shift does not change; use --timesteps")
 
 
-def _check_embedded_guidance(source: ModelSource, requested: RequestedSettings) -> None:
+def _check_embedded_guidance(source: ModelSource, requested: SamplingSettings) -> None:
     """Some pipelines, such as Qwen-Image's, do CFG with the argument `true_cfg_scale`. Their `guidance_scale` is only
     an input for a guidance-distilled network."""
     scale = (requested.get("call") or {}).get("guidance_scale")
@@ -74,7 +74,7 @@ def _check_embedded_guidance(source: ModelSource, requested: RequestedSettings) 
         )
 
 
-def _check_arguments(source: ModelSource, requested: RequestedSettings) -> None:
+def _check_arguments(source: ModelSource, requested: SamplingSettings) -> None:
     """Check a pipeline that runs its own loop: its call must have an argument for each setting."""
     name, pipeline_type = source.short_name, requested.pipeline_class
     if "prompt" not in call_parameters(pipeline_type):

@@ -13,8 +13,8 @@ A command resolves each name once, and hands the `ModelSource` to the loaders. A
   changes that model's settings, as in {"base": "owner/name", "steps": 20};
 - the user's Python code, as FILE.py:FUNCTION. Only `find_module` and `find_sampled` accept such a name.
 
-A `ModelSource` also carries settings, as a list of `Layer`s. Each layer is a dict of settings from one origin, such as
-a pdmd.json or the command line. A student that is only a LoRA also needs its "base", the model it was trained on.
+A `ModelSource` also carries the `SamplingSettings` that a pdmd.json or the command line has stated for the
+model. A student that is only a LoRA also needs its "base", the model it was trained on.
 
 The file has four parts: `find_model` and the other functions that resolve a name, the record `ModelSource`, aliases,
 and the other kinds of names.
@@ -71,7 +71,7 @@ from pdmd.teachers.sources.run_layout import (
     newest_checkpoint,
     run_of_checkpoint,
 )
-from pdmd.teachers.sources.sampling import LEVELS, Layer, Origin, merge_layers, split_keys
+from pdmd.teachers.sources.sampling import LEVELS, Origin, SamplingSettings, split_keys, stated_by
 
 #: The classes of pipelines that make images without a prompt, with a U-Net.
 UNET_PIPELINES = ("DDPMPipeline", "DDIMPipeline")
@@ -249,8 +249,9 @@ class ModelSource:
     files          the model's folder, and the files that are loaded from it
     snapshot       its commit on the hub; None for a local model
     settings       those in the pdmd.json of the model's own folder, as far as training follows them
-    layers         all further settings, by their origins: first the pdmd.json files, then the user's options. A later
-                   layer takes precedence
+    teacher_settings
+                   the settings that replace the model's own, in training as well as in sampling
+    sampling       the settings that only sampling follows: those of the pdmd.json files, with the user's options on top
 
     The remaining fields are set only for some models:
 
@@ -279,7 +280,8 @@ class ModelSource:
     alias_of: ModelSource | None = None
     planned: Blueprint | None = None
     needed_by: tuple[str, ...] = ()
-    layers: tuple[Layer, ...] = ()
+    teacher_settings: Mapping[str, Any] = field(default_factory=dict)
+    sampling: SamplingSettings = field(default_factory=SamplingSettings)
     teacher_of: ModelSource | None = None
     checkpoint: Path | None = None
     module: FlowModel | None = None
@@ -458,34 +460,24 @@ class ModelSource:
         for name in options.get("lora") or ():
             check_lora(name)
         stated = {key: value for key, value in options.items() if value is not None}
-        return replace(self, layers=(*self.layers, Layer(origin, stated))) if stated else self
+        return replace(self, sampling=self.sampling | stated_by(origin, stated)) if stated else self
 
-    def with_teacher_settings(self, origin: str, settings: Mapping[str, Any]) -> ModelSource:
+    def with_teacher_settings(self, settings: Mapping[str, Any]) -> ModelSource:
         """Return the model with further keys of a pdmd.json, which replace its settings for training and sampling."""
-        return replace(self, layers=(*self.layers, Layer(origin, settings, for_training=True)))
+        return replace(self, teacher_settings={**self.teacher_settings, **settings})
 
     def without_options(self) -> ModelSource:
         """Return the model without the settings that only sampling follows."""
-        return replace(self, layers=tuple(layer for layer in self.layers if layer.for_training))
-
-    @property
-    def option_layers(self) -> list[Layer]:
-        """The layers that only sampling follows."""
-        return [layer for layer in self.layers if not layer.for_training]
+        return replace(self, sampling=SamplingSettings())
 
     @property
     def options(self) -> dict[str, Any]:
         """The settings that only sampling follows, such as --steps and a scheduler."""
-        return merge_layers(self.option_layers)
-
-    @property
-    def teacher_settings(self) -> dict[str, Any]:
-        """The settings that replace the model's own, in training as well as in sampling."""
-        return merge_layers([layer for layer in self.layers if layer.for_training])
+        return self.sampling.values
 
     @property
     def loras(self) -> list[str]:
-        return self.options.get("lora", [])
+        return list(self.sampling.lora)
 
     def from_image(self) -> ModelSource:
         """Return Wan2.2 TI2V-5B as a model that starts from an image. Any other model stays the same."""
@@ -502,7 +494,7 @@ class ModelSource:
         With LoRAs, these are only the keys of the user's file. The settings in a base's own folder are meant for that
         base, and not for a LoRA on it.
         """
-        return self.teacher_settings if self.loras else dict(self.pipeline.settings)
+        return dict(self.teacher_settings if self.loras else self.pipeline.settings)
 
     def user_states(self, key: str) -> bool:
         """Return whether the `user_settings` have a key.
@@ -657,7 +649,7 @@ def _alias(base: ModelSource, name: str, keys: Mapping[str, Any]) -> ModelSource
     overrides, sampling = split_keys(keys)  # the keys for both training and sampling, and those for sampling only
     if overrides.get("image") and ti2v.is_ti2v(base.files):  # Wan2.2 TI2V-5B then needs its image-to-video pipeline
         base, overrides = base.from_image(), ti2v.other_settings(overrides)
-    alias = replace(base, name=name, student=None, alias_of=base).with_teacher_settings(Origin.YOUR_FILE, overrides)
+    alias = replace(base, name=name, student=None, alias_of=base).with_teacher_settings(overrides)
     is_public_lora = not Path(name).exists()  # every other alias is a folder
     origin = Origin.OFFICIAL if is_public_lora else Origin.YOUR_FILE
     return alias.with_options(origin, **sampling)
@@ -776,7 +768,7 @@ def _source_in_folder(name: str, spec: str, files: PipelineFolder) -> ModelSourc
         files, settings = ti2v.from_image(files), ti2v.other_settings(settings)
     if student and student.lora:
         student = _with_stated_size(student, settings)
-    return ModelSource(name, spec, kind, files, student, settings, layers=(Layer(Origin.OWN_FILE, sampling),))
+    return ModelSource(name, spec, kind, files, student, settings, sampling=stated_by(Origin.OWN_FILE, sampling))
 
 
 def _with_stated_size(student: StudentFile, settings: Mapping[str, Any]) -> StudentFile:

@@ -13,7 +13,7 @@ from typing import Any
 
 from pdmd.teachers.sources.lora_files import as_on_hub, short_name
 from pdmd.teachers.sources.published import HUB_IDS
-from pdmd.teachers.sources.sampling import Layer, Origin
+from pdmd.teachers.sources.sampling import Origin, SamplingSettings, stated_by
 
 SDXL = "stabilityai/stable-diffusion-xl-base-1.0"
 #: Words in the name of any other model or LoRA which say that it was made for few steps.
@@ -51,9 +51,9 @@ class PublicStudent:
     in_name: Mapping[str, Any] | None = None
 
     @property
-    def layers(self) -> list[Layer]:
+    def sampling(self) -> SamplingSettings:
         """Its official settings, followed by those in the LoRA's name, which override them."""
-        return [Layer(Origin.OFFICIAL, self.settings), Layer("the LoRA's name", self.in_name or {})]
+        return stated_by(Origin.OFFICIAL, self.settings) | stated_by("the LoRA's name", self.in_name or {})
 
     @property
     def as_options(self) -> str:

@@ -1,9 +1,11 @@
-"""The records that say how a model is sampled. A setting, such as the number of steps, passes through three of them:
+"""`SamplingSettings`, the one record that carries a setting from the user's options to the sampler.
 
-1. A `Layer` has the settings that one `Origin` states. The command line is one origin. Another is a pdmd.json, the
-   optional file of settings in a model's folder, whose keys all layers use: `--steps 4` is the layer {"steps": 4}.
-2. `RequestedSettings` has the values that win if the layers disagree. pdmd/sample/resolve.py decides that.
-3. `SamplingSettings` is complete: the loaded model has supplied whatever nobody requested, such as its size.
+    options = stated_by(Origin.OPTIONS, {"steps": 4})                            # --steps 4
+    settings = stated_by(Origin.OWN_FILE, {"steps": 50, "shift": 3}) | options   # 4 steps, with a shift of 3
+    settings = settings.completed(height=480, width=832)                         # what the loaded model supplies
+
+The settings have the keys of a pdmd.json, the optional file of settings in a model's folder. pdmd/sample/resolve.py
+decides which origin wins.
 
 The end of the file converts the command line's options for sizes and timesteps.
 """
@@ -54,49 +56,21 @@ class Origin(StrEnum):
     OPTIONS = "your options"
 
 
-@dataclass(frozen=True)
-class Layer:
-    """The settings that one origin states, by their keys in a pdmd.json.
+@dataclass(frozen=True, kw_only=True)
+class SamplingSettings(Settings):
+    """How a model is sampled. A loaded model has them, `completed`, as `model.settings`.
 
-    Most layers hold only for sampling, such as --steps. A layer `for_training` changes the teacher itself, so training
-    follows it too. An example is a size in the user's pdmd.json.
-    """
+    A size, a length or a number of steps is 0 as long as only the model's own code knows it. These fields say where
+    the settings come from:
 
-    origin: str
-    values: Mapping[str, Any]
-    for_training: bool = False
+    requested         the keys of the settings that some origin has requested. The others are the model's defaults
+    history           each origin with all that it has stated, also if it lost. The strongest origin is last
 
-    def only(self, *keys: str) -> Layer:
-        return replace(self, values={key: value for key, value in self.values.items() if key in keys})
+    `resolve` adds what follows from the settings:
 
-
-def merge_layers(layers: Sequence[Layer]) -> dict[str, Any]:
-    """Return the settings of all layers. A later layer overrides an earlier one, but the LoRAs of all are kept."""
-    values: dict[str, Any] = {}
-    loras: list[str] = []
-    for layer in layers:
-        values.update(layer.values)
-        loras.extend(values.pop("lora", ()))
-    if loras:
-        values["lora"] = loras
-    return values
-
-
-def split_keys(keys: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
-    """Split the keys of a pdmd.json in two: those that training follows too, and those that only sampling follows."""
-    settings = {key: value for key, value in keys.items() if key not in SAMPLING_KEYS}
-    return settings, {key: value for key, value in keys.items() if key in SAMPLING_KEYS}
-
-
-@dataclass(frozen=True)
-class RequestedSettings:
-    """The settings that were requested for a model, and who requested them.
-
-    values            each requested setting with the value that wins, by the names of the fields of SamplingSettings
-    layers            what each origin has requested, also if it lost. The strongest origin is last
     teacher_settings  the keys of a pdmd.json that replace the model's own. They hold for training too, so a teacher is
                       built with them
-    sampling_only     the keys in `values` that hold only for sampling, such as that of --guidance
+    sampling_only     the requested keys that hold only for sampling, such as that of --guidance
     pipeline_class    the class of a diffusers pipeline; None for other models, and if diffusers lacks the class
     boundaries        if the LoRA files are a student's "experts", which each take some of its steps: the noise levels
                       between them
@@ -105,8 +79,26 @@ class RequestedSettings:
     added_loras       the other LoRAs, which go on top of a student or its teacher
     """
 
-    values: Mapping[str, Any] = field(default_factory=dict)
-    layers: Sequence[Layer] = ()
+    domain: str = "open"
+    frames: int = 0
+    fps: int = 0
+    height: int = 0
+    width: int = 0
+    guidance: Guidance = 1.0
+    steps: int = 0
+    sampler: str = ""  # EULER, or the class of a scheduler
+    scheduler: Any = None  # a requested scheduler's name or configuration; `resolve` leaves only a configuration
+    timesteps: Sequence[float] | None = None
+    sigmas: Sequence[float] | None = None
+    grid: Sequence[float] | None = None  # a student's noise levels, down to 0
+    prompt_suffix: str = ""
+    noise: str | None = None  # the order in which a seed's noise fills a latent, such as AS_PIPELINE
+    lora: Sequence[str] = ()
+    lora_strength: Strength = 1.0
+
+    requested: tuple[str, ...] = ()
+    history: tuple[tuple[str, Mapping[str, Any]], ...] = ()
+
     teacher_settings: Mapping[str, Any] = field(default_factory=dict)
     sampling_only: Collection[str] = ()
     pipeline_class: Any = None
@@ -115,52 +107,68 @@ class RequestedSettings:
     own_loras: Loras = field(default_factory=Loras)
     added_loras: Loras = field(default_factory=Loras)
 
+    def __or__(self, stronger: SamplingSettings) -> SamplingSettings:
+        """Return these settings with the `stronger` ones on top. The LoRAs of both are kept."""
+        values = self.values | stronger.values
+        if "lora" in values:
+            values["lora"] = [*self.lora, *stronger.lora]
+        return SamplingSettings(**values, requested=tuple(values), history=self.history + stronger.history)
+
+    @property
+    def values(self) -> dict[str, Any]:
+        """The requested settings, by their keys."""
+        return {key: getattr(self, key) for key in self.requested}
+
     def get(self, key: str) -> Any:
         """Return a setting's value, or None if nobody has requested one."""
         return self.values.get(key)
 
     def pick(self, *keys: str) -> dict[str, Any]:
         """Return those of these settings that were requested."""
-        return {key: self.values[key] for key in keys if key in self.values}
+        return {key: getattr(self, key) for key in keys if key in self.requested}
 
     def pick_sampling_only(self, *keys: str) -> dict[str, Any]:
         """Return those of these settings that were requested only for sampling, and so are no `teacher_settings`."""
         return self.pick(*(key for key in keys if key in self.sampling_only))
 
-    @property
-    def loras(self) -> Sequence[str]:
-        return self.values.get("lora", ())
+    def in_effect(self, *keys: str) -> dict[str, Any]:
+        """Return these settings, whether requested or defaults, without those that are None."""
+        return {key: getattr(self, key) for key in keys if getattr(self, key) is not None}
+
+    def only(self, *keys: str) -> SamplingSettings:
+        """Return the settings as if no origin had stated any other key."""
+        settings = SamplingSettings()
+        for origin, values in self.history:
+            settings |= stated_by(origin, {key: value for key, value in values.items() if key in keys})
+        return settings
+
+    def by(self, *origins: str) -> SamplingSettings:
+        """Return the settings as if no other origin had stated any."""
+        settings = SamplingSettings()
+        for origin, values in self.history:
+            if origin in origins:
+                settings |= stated_by(origin, values)
+        return settings
 
     def completed(self, **from_model: Any) -> SamplingSettings:
-        """Return the complete settings.
+        """Return the settings with the values that the loaded model will run with.
 
-        `from_model` has the values that the loaded model will run with. They fill the gaps, and replace the requested
-        values, because a model may write a value differently. For example, it has no negative prompt without guidance.
+        These fill the gaps, and replace the requested values, because a model may write a value differently. For
+        example, it has no negative prompt without guidance.
         """
-        return SamplingSettings(**{**self.values, **from_model}, requested=self)
+        return replace(self, **from_model)
 
 
-@dataclass(frozen=True, kw_only=True)
-class SamplingSettings(Settings):
-    """All settings with which a loaded model is sampled. Every kind of model has them as `model.settings`.
+def stated_by(origin: str, values: Mapping[str, Any]) -> SamplingSettings:
+    """Return the settings that one origin states, by their keys in a pdmd.json. An empty list of LoRAs is none."""
+    stated = {key: value for key, value in values.items() if key != "lora" or value}
+    return SamplingSettings(**stated, requested=tuple(stated), history=((origin, stated),) if stated else ())
 
-    A size, a length or a number of steps is 0 if only the model's own code knows it.
-    """
 
-    sampler: str  # EULER, or the class of a scheduler
-    scheduler: Mapping[str, Any] | None = None  # the configuration of a requested scheduler of diffusers
-    timesteps: Sequence[float] | None = None
-    sigmas: Sequence[float] | None = None
-    grid: Sequence[float] | None = None  # a student's noise levels, down to 0
-    prompt_suffix: str = ""
-    noise: str | None = None  # the order in which a seed's noise fills a latent, such as AS_PIPELINE
-    lora: Sequence[str] = ()
-    lora_strength: Strength = 1.0
-    requested: RequestedSettings = field(default_factory=RequestedSettings)
-
-    def pick(self, *keys: str) -> dict[str, Any]:
-        """Return these settings, without those that are None."""
-        return {key: getattr(self, key) for key in keys if getattr(self, key) is not None}
+def split_keys(keys: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any]]:
+    """Split the keys of a pdmd.json in two: those that training follows too, and those that only sampling follows."""
+    settings = {key: value for key, value in keys.items() if key not in SAMPLING_KEYS}
+    return settings, {key: value for key, value in keys.items() if key in SAMPLING_KEYS}
 
 
 def effective_shift(values: Mapping[str, Any]) -> float | None:

@@ -61,7 +61,7 @@ def _size_of(model: Any) -> Size | None:
     # Other models are sampled by their own pipeline. Some of them run fine although their sizes cannot be read, so
     # `read_size` gets a function that drops its warning.
     if source := getattr(model, "source", None):
-        requested = model.settings.requested
-        changes = {**requested.teacher_settings, **requested.pick_sampling_only("guidance", "height", "width")}
+        settings = model.settings
+        changes = {**settings.teacher_settings, **settings.pick_sampling_only("guidance", "height", "width")}
         return read_size(source, lambda reason: None, changes)
     return None

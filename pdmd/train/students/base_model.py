@@ -9,7 +9,6 @@ from dataclasses import replace
 from pdmd.teachers.sources.kinds import LENGTH_ARGUMENTS
 from pdmd.teachers.sources.model_source import SIZE_KEYS, ModelSource
 from pdmd.teachers.sources.public_students import recognise_public_student
-from pdmd.teachers.sources.sampling import Origin
 
 #: The settings that a base shares with a model that is built on it, so that their samples can be compared.
 SHARED_WITH_BASE = (*SIZE_KEYS, "domain", "image")
@@ -29,9 +28,8 @@ def base_of(source: ModelSource) -> ModelSource:
     # The options for sampling: the base's scheduler, but the prompt suffix, the noise and the size of `source`. If
     # `source` is a published few-step model that pdmd knows, its official prompt suffix applies too.
     public_student = recognise_public_student(base.name, base.files.class_name, source.loras)
-    layers = [layer.only("scheduler", "timesteps") for layer in base.option_layers]
+    sampling = base.sampling.only("scheduler", "timesteps")
     if public_student:
-        layers += [layer.only("prompt_suffix") for layer in public_student.layers]
-    layers += [layer.only("prompt_suffix", "noise", *SIZE_KEYS) for layer in source.option_layers]
-    alias = replace(base, student=None, alias_of=base, layers=tuple(layers))
-    return alias.with_teacher_settings(Origin.YOUR_FILE, overrides)
+        sampling |= public_student.sampling.only("prompt_suffix")
+    sampling |= source.sampling.only("prompt_suffix", "noise", *SIZE_KEYS)
+    return replace(base, student=None, alias_of=base, teacher_settings=overrides, sampling=sampling)

@@ -41,7 +41,6 @@ from pdmd.teachers.sources.model_source import (
     needs_module,
 )
 from pdmd.teachers.sources.run_layout import STUDENT, run_of_checkpoint
-from pdmd.teachers.sources.sampling import Origin
 from pdmd.train.networks import first_experts
 from pdmd.train.saved_state import checkpoints
 from pdmd.train.schedule import stage_of, stage_steps
@@ -129,7 +128,7 @@ def _load_teacher(
     if has_moved:
         # The run may have named its teacher by a folder that changes the model's settings, such as its size. The new
         # place may be the bare model, so apply the settings that the run has recorded.
-        source = source.with_teacher_settings(Origin.TRAINING, recorded_teacher(content).get("settings", {}))
+        source = source.with_teacher_settings(recorded_teacher(content).get("settings", {}))
     check_fine_tune_is_there(run, config)
     try:
         teacher = teacher_for_inference(config, teacher_as_begun(source, begun_with), device)

@@ -24,7 +24,7 @@ from pdmd.teachers.sources.model_files import STUDENT_FILE, StudentFile, recorde
 from pdmd.teachers.sources.model_source import ModelSource, find_planned, find_teacher, of_module
 from pdmd.teachers.sources.recorded_loras import RecordedLoras
 from pdmd.teachers.sources.run_layout import names_checkpoint, run_of_checkpoint
-from pdmd.teachers.sources.sampling import EULER, Layer, Origin
+from pdmd.teachers.sources.sampling import EULER, Origin, stated_by
 from pdmd.upgrade.identities import identities_of, recounted_guidance
 
 
@@ -42,8 +42,11 @@ def training_teacher(source: ModelSource) -> ModelSource:
     """Return the teacher of the student `source`. Raises UserError if the teacher or its fine-tune is gone."""
     assert source.student
     if source.module:  # the teacher is the user's own network, a FlowModel
-        guidance = Layer(Origin.TRAINING, source.student.teacher).only("guidance", "negative_prompt")
-        return replace(of_module(source.module), settings=source.settings, layers=(guidance,), teacher_of=source)
+        guidance = {
+            key: value for key, value in source.student.teacher.items() if key in ("guidance", "negative_prompt")
+        }
+        sampling = stated_by(Origin.TRAINING, guidance)
+        return replace(of_module(source.module), settings=source.settings, sampling=sampling, teacher_of=source)
     try:
         teacher = _teacher_of(source, source.student)
     except (AttributeError, TypeError, ValueError) as error:
@@ -72,11 +75,10 @@ def _teacher_of(source: ModelSource, student: StudentFile) -> ModelSource:
     if not is_named_by_run:
         # The teacher in training may have been a folder of settings on top of this model. Loading the teacher by the
         # run's name would apply those settings, but it was found in another way. So apply the student's record of them.
-        teacher = teacher.with_teacher_settings(Origin.TRAINING, recorded_overrides(student))
+        teacher = teacher.with_teacher_settings(recorded_overrides(student))
     lora_settings = {"lora": setup.loras, "lora_strength": setup.lora_strength} if setup.loras else {}
-    merged_loras = Layer(Origin.TRAINING, lora_settings)
-    layers = (*teacher.layers, merged_loras)
-    teacher = replace(teacher, layers=layers, teacher_of=source, recorded_loras=_recorded_loras(source))
+    merged_loras = stated_by(Origin.TRAINING, lora_settings)
+    teacher = replace(teacher, sampling=merged_loras, teacher_of=source, recorded_loras=_recorded_loras(source))
 
     negative_prompt = None if setup.negative_prompt is None else str(setup.negative_prompt)
     guidance = recounted_guidance(teacher.files.class_name, student.teacher) or setup.guidance

@@ -35,7 +35,7 @@ from pdmd.teachers import Compute, Lora
 from pdmd.teachers.families.pipeline import LONGEST_PROMPT, PipelineTeacher
 from pdmd.teachers.sources.model_source import find_planned
 from pdmd.teachers.sources.published import PUBLISHED, QWEN25_VL_7B
-from pdmd.teachers.sources.sampling import RequestedSettings
+from pdmd.teachers.sources.sampling import SamplingSettings
 from pdmd.train.memory.sizes import build_encoder
 from tests.gpu_test.blank import blank_teacher
 from tests.support.published_networks import musiq_shapes
@@ -93,7 +93,7 @@ def student(name: str, size: float) -> float:
         teacher = loaded_teacher(name, DEVICE)
         adapters = [Lora(f"expert_{k}", config.student_rank, config.student_alpha, k) for k in range(STEPS)]
         experts = [teacher.network(1.0, adapter).requires_grad_(False) for adapter in adapters]
-        settings = student_settings(teacher, RequestedSettings(), teacher.grid(STEPS))
+        settings = student_settings(teacher, SamplingSettings(), teacher.grid(STEPS))
         generate_one_batch(Student(teacher, name, experts, range(STEPS), settings, {}))
     return meter.peak
 
@@ -112,7 +112,7 @@ def pipeline(name: str, size: float) -> float:
         teacher.pipeline.set_progress_bar_config(disable=True)
         convert_for_autoencoder(teacher.pipeline, torch.bfloat16)
         move_to(teacher.pipeline, GPU, name)
-        requested = RequestedSettings({"steps": STEPS}, pipeline_class=type(teacher.pipeline))
+        requested = SamplingSettings(steps=STEPS, requested=("steps",), pipeline_class=type(teacher.pipeline))
         settings = requested.completed(**teacher.settings.stated | requested.values, sampler="its own")
         with mock.patch("pdmd.sample.foreign.pipeline_model.check_schedule"):  # simulated timesteps have no values
             generate_one_batch(PipelineModel(teacher.pipeline, find_planned(name), name, settings, COMPUTE, {}))

@@ -56,7 +56,7 @@ def _model_downloads(model: PlannedModel) -> list[Download]:
         source = source.base.without_alias
     if source.needs_download:
         needed.append(_pipeline_download(source.spec, model.architecture))
-    return needed + [_unsized_download(lora) for lora in model.requested.loras if local_lora_file(lora) is None]
+    return needed + [_unsized_download(lora) for lora in model.requested.lora if local_lora_file(lora) is None]
 
 
 def planned_networks(request: Request, device: str) -> list[str]:

@@ -160,7 +160,7 @@ def _has_weights(identity: Mapping[str, Any], model: PlannedModel) -> bool:
     on this machine cannot be checked, and count as different."""
     source = model.source.without_alias
     requested = model.requested
-    loras = [local_lora_file(name) for name in requested.loras]
+    loras = [local_lora_file(name) for name in requested.lora]
     lacks_local_files = source.planned or source.needs_download or None in loras
     if lacks_local_files or identity.get("sha256") != source.files.sha256:
         return False

@@ -51,7 +51,7 @@ from pdmd.teachers.sources.model_source import (
 )
 from pdmd.teachers.sources.name_checks import full_name
 from pdmd.teachers.sources.run_layout import check_is_finished, names_checkpoint, run_of_checkpoint
-from pdmd.teachers.sources.sampling import EULER, LEVELS, RequestedSettings
+from pdmd.teachers.sources.sampling import EULER, LEVELS, SamplingSettings
 from pdmd.train.memory.sampling import network_calls
 from pdmd.train.memory.sizes import Size, size_of
 from pdmd.train.saved_state import checkpoints
@@ -126,7 +126,7 @@ class PlannedModel:
     frames: int = 0
     size: tuple[int, int] = (0, 0)
     one_at_a_time: bool = False
-    requested: RequestedSettings = field(default_factory=RequestedSettings)
+    requested: SamplingSettings = field(default_factory=SamplingSettings)
     network_calls: int | None = None
     architecture: Size | None = None
     unknown: str = ""
@@ -147,7 +147,7 @@ def plan_model(source: ModelSource, compute: Compute) -> PlannedModel:
     if warning := frame_rate_warning(source):
         warn_once(warning)
     identity: dict[str, Any] = {"kind": "student" if source.is_sampled_as_student else "teacher"}
-    identity |= {"spec": source.spec, "lora": list(requested.loras)}  # they stand for the checksums of its weights
+    identity |= {"spec": source.spec, "lora": list(requested.lora)}  # they stand for the checksums of its weights
     identity |= {key: compute.stated.get(key) for key in ("dtype", "device")}
     model = PlannedModel(source.short_name, source, identity, requested=requested)
     return _plan_module(model) if source.kind == MODULE else _plan_pipeline(model)
@@ -281,7 +281,7 @@ def _report_loras(model: PlannedModel, pipeline: Any) -> None:
     report_planned(added.files, pipeline, model.name, None)
 
 
-def _source_for_teacher(source: ModelSource, requested: RequestedSettings) -> ModelSource:
+def _source_for_teacher(source: ModelSource, requested: SamplingSettings) -> ModelSource:
     """Return the source from which to build the teacher. It differs only for FastWan, whose folder names a pipeline
     that diffusers lacks. FastWan has Wan's networks, so it is planned as a WanPipeline."""
     if requested.pipeline_class is not FastWanPipeline:
@@ -314,7 +314,7 @@ def _with_settings(model: PlannedModel, settings: Settings) -> PlannedModel:
     )
 
 
-def _defaults_of_call(source: ModelSource, requested: RequestedSettings) -> Settings:
+def _defaults_of_call(source: ModelSource, requested: SamplingSettings) -> Settings:
     """Return the settings of a pipeline that cannot be built as a teacher. A setting that is not stated gets the
     default from the signature of the pipeline's call. Steps and sizes are 0 if they are not known."""
     pipeline_class = requested.pipeline_class
@@ -330,7 +330,7 @@ def _defaults_of_call(source: ModelSource, requested: RequestedSettings) -> Sett
     return replace(defaults, **requested.pick("domain", "guidance", "negative_prompt", "image", *SIZE_KEYS))
 
 
-def _sampling_identity(source: ModelSource, requested: RequestedSettings, settings: Settings) -> dict[str, Any]:
+def _sampling_identity(source: ModelSource, requested: SamplingSettings, settings: Settings) -> dict[str, Any]:
     """Return the entries of the identity that say how a model is sampled. The model must not be a student.
 
     "untrained" is set only for the undistilled teachers of `with_untrained_rows`. "noise" is the order in which a
