@@ -8,7 +8,7 @@ teacher is the base, which is the result that the others are judged against.
 
 A model appears in two forms. A ModelSource is what the model's name stands for, and holds no loaded weights. A
 LazyModel is a row of the result table, and loads its weights when its turn comes. A "module" is the user's own network,
-wrapped in a FlowModel. A `Call` holds what only the Python function `pdmd.bench` can pass, such as models in memory.
+wrapped in a FlowModel.
 
 Most imports stand inside the functions, so that `pdmd --help` starts quickly.
 """
@@ -46,7 +46,7 @@ from .benching import comparison_files
 from .benching.checks import check_models_exist, checked_suites
 from .benching.find_models import chosen_compute, find_models, models_to_measure, table_name, with_newest_model
 from .benching.ignored import warn_for_requests
-from .benching.options import Call, Options
+from .benching.options import COMMAND_LINE, Options
 from .benching.without_prompts import WITHOUT_PROMPTS, Measured
 from .verdict_options import exit_unless_passed
 
@@ -80,12 +80,12 @@ def bench(**arguments: Any) -> None:
     exit_unless_passed(run_bench(options).verdicts, options.allow_undecided, options.report_only)
 
 
-# typer takes the command line from a function's signature; this one has a parameter for each field.
-bench.__signature__ = inspect.signature(Options, eval_str=True)  # type: ignore[attr-defined]
+# typer takes the command line from a function's signature.
+bench.__signature__ = inspect.Signature(COMMAND_LINE)  # type: ignore[attr-defined]
 
 
-def run_bench(options: Options, call: Call | None = None) -> Measured:
-    """Run the benchmark, and return its results and verdicts. `call` is None for the command line.
+def run_bench(options: Options) -> Measured:
+    """Run the benchmark, and return its results and verdicts.
 
     A model's result from an earlier run is marked as stale until the new one is saved, so nobody takes it for that.
     """
@@ -95,13 +95,13 @@ def run_bench(options: Options, call: Call | None = None) -> Measured:
         comparison_files.clear_files(options)
         suites = checked_suites(options)
         with marking_stale(options, suites) as marks, exit_as_error("pdmd bench"):
-            measured = _bench(options, suites, call, marks)
+            measured = _bench(options, suites, marks)
         if measured.numbers:
             write(as_json(measured.numbers))
     return measured
 
 
-def _bench(options: Options, suites: Sequence[Suite], call: Call | None, marks: Marks) -> Measured:
+def _bench(options: Options, suites: Sequence[Suite], marks: Marks) -> Measured:
     """Find the models, run each suite on them, and return the results. A dry run and the action prepare-i2v stop
     earlier, and return no results."""
     from pdmd.io.console.terminal import show
@@ -109,15 +109,12 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None, marks: 
 
     from ..results import provenance
 
-    is_from_python = call is not None
-    call = call or Call()
-
     # 1. Refuse the bad input that shows at once.
-    check_models_exist(options, list(call.in_memory), marks)
+    check_models_exist(options, marks)
     chosen_compute(options)  # refuses an unknown device or dtype
     # `teacher_function` is the text of --teacher if that has the form FILE.py:FUNCTION. Step 2 runs the function.
     teacher_function = options.teacher if FUNCTION_NAME.fullmatch(options.teacher or "") else None
-    if options.dry_run and (teacher_function or call.teacher):
+    if options.dry_run and (teacher_function or options.teacher_in_memory):
         raise UserError("--dry-run cannot estimate your own module; time a short run with --limit 2")
 
     # 2. Find the models.
@@ -128,17 +125,17 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None, marks: 
         adds_teacher = chosen.with_teacher != options.with_teacher
         command = provenance.command("--model", *chosen.model or (), *(["--with-teacher"] if adds_teacher else []))
         options = chosen
-    names_to_load = [name for name in options.model or [] if name not in call.in_memory]
+    names_to_load = [name for name in options.model or [] if name not in options.in_memory]
     if options.model:  # the name RUN/checkpoints stands for each checkpoint in that folder
         options = replace(options, model=with_each_checkpoint(options.model))
     # --teacher gives either the user's own module, or the new place of a teacher that has moved since training.
     with marks.looking_up(names_to_load if teacher_function else []):  # that function is a part of its students
-        own_teacher, moved_teacher = read_teacher_option(call.teacher or options.teacher)
-    sources = find_models(options, call, own_teacher, moved_teacher, marks)
+        own_teacher, moved_teacher = read_teacher_option(options.teacher_in_memory or options.teacher)
+    sources = find_models(options, own_teacher, moved_teacher, marks)
 
     # Unconditional models and the Gaussian mixture take no prompts, so each kind has its own benchmark instead of a
     # suite. Only a Python caller who passes prompts can put such a model through a suite.
-    forces_suite = is_from_python and options.prompts
+    forces_suite = options.is_from_python and options.prompts
     for kind, bench_of_kind in WITHOUT_PROMPTS.items():
         sources_of_kind = [source for source in sources if source.kind == kind]
         if sources_of_kind and not forces_suite:
@@ -148,18 +145,18 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None, marks: 
     from ..running.first_frames import check_no_dropped_inputs
     from .benching.advice import advise_on_bench_device, warn_of_single_images  # slow to import
 
-    requests = _requests(options, suites, command, call)  # refuses bad input before a model is loaded
+    requests = _requests(options, suites, command)  # refuses bad input before a model is loaded
     if sources and requests[0].shard.rank == 0:
         if adds_teacher and not options.dry_run:
-            _say_cost(options, requests, sources, call)
-        advise_on_bench_device(options, sources, chosen_compute(options).dtype, is_from_python)
+            _say_cost(options, requests, sources)
+        advise_on_bench_device(options, sources, chosen_compute(options).dtype)
     if names_to_load and not (options.quiet or options.dry_run):
         show(f"loading {', '.join(names_to_load)}")  # it can take minutes
     marks.add(options.model or (), options.media or ())
-    models = models_to_measure(options, sources, call, is_from_python) if sources else []
+    models = models_to_measure(options, sources) if sources else []
     requests = _with_length_and_batch_size(requests, options, sources, models)
     if options.action:  # the only action is prepare-i2v
-        warn_for_requests(options, call.request, requests, sources)
+        warn_for_requests(options, requests, sources)
         _prepare_i2v(models[0].load(), requests[0], options.out or Path("bench/first-frames"))
         return Measured({}, [])
 
@@ -176,7 +173,7 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None, marks: 
     if options.prompts and models:  # all models take images, or none does
         check_no_dropped_inputs(options.prompts, models[0])
     requests = _with_folders(requests)
-    warn_for_requests(options, call.request, requests, sources)
+    warn_for_requests(options, requests, sources)
     warn_of_single_images(requests, sources)
     if options.dry_run:
         from .benching.dry_run.cost import print_cost  # imports torch
@@ -188,8 +185,8 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None, marks: 
             print(line)
         print_cost(options, requests, models)
         return Measured({}, [])
-    if call.prompts:  # written this late, so that a refused call leaves no file
-        file = prompt_file(call.prompts, options.out or Path("bench", options.suite or ""))
+    if options.prompt_texts:  # written this late, so that a refused call leaves no file
+        file = prompt_file(options.prompt_texts, options.out or Path("bench", options.suite or ""))
         requests = [replace(request, prompts=file) for request in requests]
 
     # 5. Run the suites one by one.
@@ -199,7 +196,8 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None, marks: 
     measured = Measured({}, [])
     with resumable(result_folders):
         for request in requests:
-            run = _run(request, sources) if call.shows_results else run_benchmark(request)
+            is_silent = options.quiet and options.is_from_python  # the command still prints each student's verdict
+            run = run_benchmark(request) if is_silent else _run(request, sources)
             comparison_files.write_files(options, run)
             measured.numbers.update(comparison_files.numbers_of(options, run))
             measured.results.extend(run.files)
@@ -208,11 +206,11 @@ def _bench(options: Options, suites: Sequence[Suite], call: Call | None, marks: 
     return measured
 
 
-def _say_cost(options: Options, requests: list[Request], sources: Sequence[ModelSource], call: Call) -> None:
+def _say_cost(options: Options, requests: list[Request], sources: Sequence[ModelSource]) -> None:
     """Say what the models will cost, as a dry run finds it out, before any weights are loaded."""
     from .benching.advice import say_cost
 
-    models = models_to_measure(replace(options, dry_run=True, quiet=True), sources, call, is_from_python=False)
+    models = models_to_measure(replace(options, dry_run=True, quiet=True), sources)
     planned: list[Any] = [model.load() for model in models]  # stand-ins without weights
     say_cost(_with_models(requests, options, models), planned, options.dtype or "bfloat16")
 
@@ -245,7 +243,7 @@ def _run(request: Request, sources: Sequence[ModelSource]) -> SuiteRun:
     return run
 
 
-def _requests(options: Options, suites: Sequence[Suite], command: str, call: Call) -> list[Request]:
+def _requests(options: Options, suites: Sequence[Suite], command: str) -> list[Request]:
     """Return a Request for each suite, still without models. Raises UserError for bad input."""
     from pdmd.media import CODEC, LOSSLESS
 
@@ -254,7 +252,7 @@ def _requests(options: Options, suites: Sequence[Suite], command: str, call: Cal
     from ..running.load_user_metrics import load_metrics
     from ..running.request import Request  # slow to import, and not needed for a mixture
 
-    shard = ALONE if options.dry_run else call.request.get("shard")
+    shard = ALONE if options.dry_run else options.request_settings.get("shard")
     # Most options have a field of the same name in a Request. The others are converted below.
     settings = {name: value for name, value in vars(options).items() if name in Request.__dataclass_fields__}
     settings |= {
@@ -271,7 +269,7 @@ def _requests(options: Options, suites: Sequence[Suite], command: str, call: Cal
         "metrics": () if options.dry_run else load_metrics(options.metric or ()),  # a dry run runs no user's code
         "media_first": _names_media_first() and not (options.with_teacher or options.wants_untrained),
     }
-    settings |= call.request
+    settings |= options.request_settings
     if options.lacks_gpu:  # a dry run for another machine: the Request would refuse a GPU that is not here
         settings["device"] = "cpu"
     requests = []

@@ -1,13 +1,12 @@
 """The Python function `pdmd.bench`, which does what the command `pdmd bench` does, and also takes models in memory.
 
-It converts its arguments into the command's `Options`. What the options cannot express, such as a model that is a
-Python object or a list of prompts, goes into a `Call`. It then passes both to `run_bench` in bench.py.
+It converts its arguments into `Options`, and passes those to `run_bench` in bench.py.
 """
 
 import os
 import tempfile
 from collections.abc import Mapping, Sequence
-from dataclasses import fields, replace
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -20,9 +19,6 @@ from ..running.settings import checked
 
 if TYPE_CHECKING:  # `import pdmd` needs no torch
     from pdmd.teachers.sources.model_source import ModelSource
-
-#: No option of the command sets these fields of a Request.
-REQUEST_SETTINGS = ("codec", "command", "gated", "media_first", "name_patterns", "needed", "reports", "shard")
 
 
 class BenchResults(list[Path]):
@@ -75,10 +71,10 @@ def bench(
     from ..generating.shard import ALONE
     from ..judging.checks import exit_code
     from .bench import prompt_file, run_bench
-    from .benching.options import Call, Options
+    from .benching.options import COMMAND_LINE, REQUEST_SETTINGS, Options
 
     # Sort the settings into the command's options, the fields of the Request, and a teacher that is a FlowModel.
-    option_names = [field.name for field in fields(Options) if field.name not in ("model", "metric")]
+    option_names = [option.name for option in COMMAND_LINE if option.name not in ("model", "metric")]
     values = checked("pdmd.bench", settings, [*option_names, "metrics", *REQUEST_SETTINGS])
     values["metric"] = values.pop("metrics", None) or None  # the option is called --metric
     request = {"shard": ALONE, "media_first": False}  # by default, this process does all the work
@@ -87,7 +83,8 @@ def bench(
             request[name] = values.pop(name)
     # --weights takes NAME=FILE, where this function takes a dictionary.
     values["weights"] = [f"{name}={file}" for name, file in values.get("weights", {}).items()] or None
-    teacher_in_memory = values.pop("teacher") if isinstance(values.get("teacher"), FlowModel) else None
+    if isinstance(values.get("teacher"), FlowModel):
+        values["teacher_in_memory"] = values.pop("teacher")
     values["teacher"] = optional(as_name, "teacher", values.get("teacher"))
 
     # Build the options.
@@ -96,15 +93,15 @@ def bench(
         raise UserError("pdmd.bench takes a list of models, such as [teacher, student]")
     suite = optional(as_text, "suite", suite)
     folder = optional(as_path, "out", out)
+    values |= {"is_from_python": True, "in_memory": in_memory, "request_settings": request}
     options = Options(suite=suite, model=names, out=folder if out else None, clips=as_flag("clips", clips), **values)
 
     # Run the benchmark. The options take prompts only as a file, so a list is written into a temporary file.
     is_list = prompts is not None and not isinstance(prompts, str | os.PathLike)
     texts = _prompt_texts(prompts) if is_list else []
-    call = Call(in_memory, teacher_in_memory, texts, request, shows_results=not options.quiet)
     with restoring_bars(), tempfile.TemporaryDirectory() as scratch:
         file = prompt_file(texts, Path(scratch)) if is_list else optional(as_path, "prompts", prompts)
-        measured = run_bench(replace(options, prompts=file), call)
+        measured = run_bench(replace(options, prompts=file, prompt_texts=texts))
     code = exit_code(measured.verdicts.values(), options.allow_undecided, options.report_only)
     return BenchResults(measured.results, measured.verdicts, code)
 

@@ -1,4 +1,4 @@
-"""Names the options that have no effect on a command's input. They are never refused, since scripts pass them.
+"""Names the options that have no effect on a command's input. Most get only a warning, since scripts pass them.
 
 Each command has a table of all its options, with the cases in which each is ignored: compare/ignored.py and
 commands/benching/ignored.py. An option has no case if it always takes effect or is refused. Options go by their names
@@ -13,7 +13,7 @@ from pdmd.errors import warn
 from ..suites import Suite
 
 #: The settings that the command line calls by another name.
-RENAMED = {"ballots": "--votes", "name_patterns": "--names"}
+RENAMED = {"action": "prepare-i2v", "ballots": "--votes", "name_patterns": "--names"}
 #: The settings that only the Python functions take.
 ONLY_IN_PYTHON = ("codec", "command", "gated", "media_first", "most_must_pair", "needed", "shard")
 
@@ -40,7 +40,7 @@ def warn_of_ignored(table: Table, given: Iterable[str], cases: Iterable[Case], a
     for case in cases:
         ignored = ignored_in(table, remaining, case)
         if ignored:
-            warn_of_no_effect([option_name(name) for name in ignored], case.reason, advice or case.advice)
+            warn(no_effect([option_name(name) for name in ignored], case.reason, advice or case.advice))
         remaining = [name for name in remaining if name not in ignored]
 
 
@@ -52,7 +52,7 @@ def warn_of_ignored_weights(given: Iterable[str], used: Collection[str | None]) 
     """Name the networks of --weights that are not among the `used` networks."""
     unused = [f"--weights {name}" for name in given if name not in used]
     if unused:
-        warn_of_no_effect(unused, "no metric of this command needs such a network")
+        warn(no_effect(unused, "no metric of this command needs such a network"))
 
 
 def option_name(name: str) -> str:
@@ -68,6 +68,7 @@ def measures_flow(suite: Suite) -> bool:
     return any(spec(name).of_flow for name in suite.metrics)
 
 
-def warn_of_no_effect(options: list[str], reason: str, advice: str = "") -> None:
+def no_effect(options: list[str], reason: str, advice: str = "") -> str:
+    """Return the line for a warning or an error."""
     verb, pronoun = ("has", "it") if len(options) == 1 else ("have", "them")
-    warn(f"{', '.join(options)} {verb} no effect, since {reason}; {advice or f'leave {pronoun} out'}")
+    return f"{', '.join(options)} {verb} no effect, since {reason}; {advice or f'leave {pronoun} out'}"

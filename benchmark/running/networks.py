@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Any
 
 from pdmd.domains import domain_of
-from pdmd.errors import UserError
+from pdmd.errors import UserError, warn
 from pdmd.io.modes import ordinary_modes
 
 from ..features import load, load_shipped
@@ -41,7 +41,7 @@ from ..same_seed.check import Rule
 from ..same_seed.pairs import with_metrics
 from ..samples.sample_folder import SampleFolder
 from ..scoring.scorer import GPU_BYTES, Scorer
-from .ignored_options import warn_of_no_effect
+from .ignored_options import no_effect
 from .request import Request
 from .unloaded import give_back_memory
 
@@ -209,7 +209,7 @@ def same_seed_rule(request: Request) -> Rule | None:
     bases = [base for base in (request.base, request.stored_base) if base]
     models_and_bases = {*request.names, *bases}
     if len(models_and_bases) < 2:
-        warn_of_no_effect(["--same-seed"], "there is no base", "name a second --model or --media")
+        warn(no_effect(["--same-seed"], "there is no base", "name a second --model or --media"))
     return with_metrics(Rule(), request.weights, request.device, request.fetch, request.without)
 
 

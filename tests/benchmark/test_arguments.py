@@ -20,7 +20,7 @@ from PIL import Image
 
 import pdmd
 from pdmd.benchmark import api
-from pdmd.benchmark.commands.benching.options import Options
+from pdmd.benchmark.commands.benching.options import COMMAND_LINE
 from pdmd.benchmark.features import raft
 from pdmd.benchmark.run import Request
 from pdmd.benchmark.running.settings import CONVERTERS
@@ -200,7 +200,7 @@ def test_prompts_may_be_a_set_or_a_dict_and_a_flag_none(collection) -> None:
 
 def test_every_setting_has_a_type() -> None:
     """A new option would otherwise reach the benchmark as the caller has given it."""
-    names = {field.name for field in (*fields(Options), *fields(Request))}
+    names = {field.name for field in (*COMMAND_LINE, *fields(Request))}
     names.remove("metric")  # Python has it as `metrics`
     names.remove("guesses_base")  # the command sets it, and no caller
     assert names - CONVERTERS.keys() == {"suite", "model", "models", "teacher", "codec", "shard", "folders"}

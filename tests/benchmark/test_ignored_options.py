@@ -15,9 +15,8 @@ import pdmd
 from pdmd.benchmark import api
 from pdmd.benchmark.commands.benching import ignored as bench_ignored
 from pdmd.benchmark.commands.benching.advice import warn_of_single_images
-from pdmd.benchmark.commands.benching.options import Options
+from pdmd.benchmark.commands.benching.options import COMMAND_LINE, REQUEST_SETTINGS
 from pdmd.benchmark.commands.compare import compare
-from pdmd.benchmark.commands.in_memory import REQUEST_SETTINGS
 from pdmd.benchmark.compare import ignored
 from pdmd.benchmark.generate import needs_clips_message
 from pdmd.benchmark.generating.shard import ALONE
@@ -28,7 +27,7 @@ from pdmd.media import write_png
 
 
 def test_every_option_of_bench_is_in_its_table() -> None:
-    assert bench_ignored.IGNORED.keys() == {*(field.name for field in fields(Options)), *REQUEST_SETTINGS}
+    assert bench_ignored.IGNORED.keys() == {*(option.name for option in COMMAND_LINE), *REQUEST_SETTINGS}
 
 
 def test_every_option_of_compare_is_in_its_table() -> None:

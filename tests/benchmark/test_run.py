@@ -191,7 +191,7 @@ def test_a_teacher_is_sampled_with_the_steps_and_the_guidance_asked_for(tmp_path
     assert "--steps 0: it must be at least 1" in capsys.readouterr().err
     for option in ("--steps", "--guidance", "--negative-prompt"):
         assert cli("bench", "--media", tmp_path / "sprites" / "media", option, 2) == 2
-        assert "--steps, --guidance, --negative-prompt are for sampling a teacher" in capsys.readouterr().err
+        assert f"{option} has no effect, since the samples of --media" in capsys.readouterr().err
 
 
 def test_a_world_s_images_get_statistics_and_keep_the_colour_that_its_reader_saw(renderer, tmp_path) -> None:

@@ -288,7 +288,8 @@ def test_a_run_its_checkpoint_and_its_teacher_get_the_lora(tmp_path, cli, refuse
         out, err = capfd.readouterr()
         assert re.findall(r"(?:wan|run)-ink +4 +1 +(\d)\n", out) == [str(reused)] * 2
         assert "ink.safetensors: rank 2, scale 2.5" in err
-    assert "differ in it or in its strength" in refused(*bench, "--lora-strength=0.5", "--lora-strength=1")
+    sweep = "--lora-strength=0.5", "--lora-strength=1", "--out=sweep"
+    assert "differ in it or in its strength" in refused(*bench[:-1], *sweep)
 
     # Beside a pipeline, the LoRA is that pipeline's alone.
     assert cli(*bench, "--model", base, "--dry-run") == 0

@@ -180,8 +180,8 @@ def test_a_refused_dry_run_marks_no_result_as_stale(in_models, bench, refused, t
     bench("motion", "--model=mine")
     write_settings(tmp_path / "mine", base="../gone")
     assert "gone" in refused("bench", "--dry-run", "--model=mine", "--out=out")
-    assert "leave out --json" in refused("bench", "--dry-run", "--model=wan", "--json=cost.json")
-    assert "leave out --dry-run" in refused("bench", "--dry-run", "--model=ddpm")
+    assert "--json has no effect" in refused("bench", "--dry-run", "--model=wan", "--json=cost.json")
+    assert "--dry-run has no effect" in refused("bench", "--dry-run", "--model=ddpm")
     assert "your own module" in refused("bench", "--dry-run", "--model=wan", "--teacher=mine.py:make")
 
 

@@ -342,7 +342,7 @@ def test_the_line_has_a_schedulers_options_and_no_shift_that_is_not_used(route_m
         ("--model=wan --scheduler=DPMSolverMultistepScheduler --timesteps=900,500", "cannot take these timesteps"),
         ("--model=sd --shift=3", "not a flow model"),
         ("--model=FastWan --shift=3", "has its own timesteps"),
-        ("--model=student --shift=3", "change a pipeline"),
+        ("--model=student --shift=3", "no model is a pipeline"),
         ("--model=wan --shift=3 --timesteps=900", "leave out either"),
         ("--model=wan --shift=0", "it must be from"),
         ("--model=wan --timesteps=500,900", "give falling numbers"),

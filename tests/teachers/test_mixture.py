@@ -56,7 +56,7 @@ def test_sample_plots_a_mixture_without_a_prompt(tmp_path, cli):
 
 def test_what_does_not_fit_a_mixture_is_refused(refused):
     for words in (["--suite", "motion"], ["--model", "sprites"], ["--media", "."]):
-        assert "mixture is of the teacher mixture: leave out" in refused("bench", "--model", "mixture", *words)
+        assert "the teacher mixture" in refused("bench", "--model", "mixture", *words)
 
 
 def test_an_option_without_a_use_for_a_mixture_is_named(cli, capsys):

@@ -69,14 +69,14 @@ def _cost(requests: Sequence[Request], models: Sequence[PlannedModel], dtype: st
     return line
 
 
-def advise_on_bench_device(options: Options, sources: Sequence[ModelSource], dtype: str, is_from_python: bool) -> None:
+def advise_on_bench_device(options: Options, sources: Sequence[ModelSource], dtype: str) -> None:
     """Say if the models would be sampled beside an idle GPU, or in emulated bfloat16.
 
     `dtype` is the benchmark's precision. A module, which is the user's own network, keeps its own precision unless the
     user has given --dtype.
     """
     dtypes = {source.module.dtype if source.module and not options.dtype else dtype for source in sources}
-    remedies = ('device="cuda"', 'dtype="float32"') if is_from_python else ("--device cuda", "--dtype float32")
+    remedies = ('device="cuda"', 'dtype="float32"') if options.is_from_python else ("--device cuda", "--dtype float32")
     advise_on_device(options.device, "bfloat16" if "bfloat16" in dtypes else "float32", *remedies, quiet=options.quiet)
 
 

@@ -2,12 +2,12 @@
 once. Each check raises UserError.
 """
 
-from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from pdmd.errors import UserError, check_known, check_number, nearest, warn
 
 from ...suites import ALL, MOTION, SUITES, UNTRAINED_SOLVERS, Suite, get_suite, load_prompts
+from .ignored import cases_of_options, refuse_unused
 from .options import Options
 
 if TYPE_CHECKING:
@@ -17,10 +17,8 @@ if TYPE_CHECKING:
 def checked_suites(options: Options) -> list[Suite]:
     """Check the options, and return the suites to run. Raises UserError for options that do not go together, and if a
     prompt file or a LoRA does not exist."""
-    _check_action_and_dry_run(options)
     _check_combinations(options)
-    _check_sampling_has_a_model(options)
-    _check_numbers(options)
+    _check_values(options)
     names = SUITES if options.suite == ALL else [options.suite or _default_suite(options)]
     suites = [get_suite(name, options.clips) for name in names]
     if options.seeds is not None:
@@ -42,66 +40,28 @@ def _default_suite(options: Options) -> str:
     return MOTION.name
 
 
-def _check_action_and_dry_run(options: Options) -> None:
+def _check_combinations(options: Options) -> None:
     if options.action and (options.action != "prepare-i2v" or options.media or len(options.model or []) > 1):
         raise UserError(
             f"pdmd bench {options.action}: the only action is prepare-i2v, with one --model and without --media"
         )
-    if options.action and options.with_teacher:
-        raise UserError("pdmd bench prepare-i2v makes first frames with one model: leave out --with-teacher")
-    if options.action and (options.wants_untrained or options.has_sweep):
-        raise UserError(
-            "pdmd bench prepare-i2v makes first frames with one model: leave out sweeps and --with-untrained"
-        )
-    if options.dry_run and (options.action or options.json):
-        raise UserError(
-            f"--dry-run prints the cost of a suite, and writes nothing; leave out {options.action or '--json'}"
-        )
-    if options.action and (options.until_decided or options.gates):
-        raise UserError("pdmd bench prepare-i2v judges nothing: leave out --until-decided and --gates")
-    if options.action and options.comparison_files:
-        raise UserError(f"pdmd bench prepare-i2v judges nothing: leave out {', '.join(options.comparison_files)}")
-    if options.action and options.metric:
-        raise UserError("pdmd bench prepare-i2v measures nothing: leave out --metric")
-
-
-def _check_combinations(options: Options) -> None:
-    has_only_media = options.media and not options.model
-    if options.until_decided and has_only_media:
-        raise UserError("--until-decided saves sampling, but --media is already there; use pdmd compare")
-    if options.wants_untrained and has_only_media:
-        raise UserError("--with-untrained samples a teacher: name a student or a teacher with --model")
-    for solver in options.untrained_solver or ():
-        check_known(f"--untrained-solver {solver}", solver, UNTRAINED_SOLVERS)
+    if options.action and options.has_sweep:
+        raise UserError("pdmd bench prepare-i2v makes first frames with one model: leave out sweeps")
     if options.suite == ALL and (options.prompts or options.media):
         option = "--prompts" if options.prompts else "--media"
         raise UserError(f"{option} belongs to one suite; name it instead of --suite all")
-    if options.names and not options.media:
-        raise UserError("--names says how the files of --media are named; add --media, or leave out --names")
+    for case in cases_of_options(options):
+        refuse_unused(options, case)
 
 
-def _check_sampling_has_a_model(options: Options) -> None:
-    """Refuse options for sampling if there is no model that they could apply to."""
-    from pdmd.teachers.sources.sampling import spacing_options
-
-    has_only_media = options.media and not options.model
-    if options.media and (options.steps, options.guidance, options.negative_prompt) != (None, None, None):
-        raise UserError("--steps, --guidance, --negative-prompt are for sampling a teacher; --media is already there")
-    if not options.model and (options.lora or options.lora_strength or options.scheduler):
-        raise UserError("--lora, --lora-strength and --scheduler change a model; name it with --model")
-    if spacing_options(options.shift, options.timesteps) and not options.model:
-        raise UserError("--shift and --timesteps change a pipeline; name it with --model")
-    if has_only_media and (options.height or options.width):
-        raise UserError("--height and --width are for sampling a model; --media is already there")
-    if options.seeds is not None and (options.action or has_only_media):
-        raise UserError("--seeds is for benchmarking a --model, not for --media or prepare-i2v; leave it out")
-
-
-def _check_numbers(options: Options) -> None:
-    """Refuse numbers that are out of range. Unless it is given a range, `check_number` demands at least 1."""
+def _check_values(options: Options) -> None:
+    """Refuse values that are unknown or out of range. Unless it is given a range, `check_number` demands at least 1."""
     from pdmd.teachers.sources.lora_files import STRENGTHS
-    from pdmd.teachers.sources.sampling import check_sides
+    from pdmd.teachers.sources.sampling import check_sides, spacing_options
 
+    for solver in options.untrained_solver or ():
+        check_known(f"--untrained-solver {solver}", solver, UNTRAINED_SOLVERS)
+    spacing_options(options.shift, options.timesteps)
     check_sides(options.height, options.width)
     for strength in options.lora_strength or ():
         check_number("--lora-strength", strength, STRENGTHS.low, STRENGTHS.high)
@@ -142,10 +102,8 @@ def _check_inputs(options: Options, suite: Suite) -> None:
         check_lora(name)
 
 
-def check_models_exist(options: Options, in_memory: Sequence[str], marks: Marks) -> None:
-    """Raise UserError if a model or a folder of samples does not exist. The models named in `in_memory` are Python
-    objects, and have no files to check.
-    """
+def check_models_exist(options: Options, marks: Marks) -> None:
+    """Raise UserError if a model or a folder of samples does not exist."""
     from pdmd.teachers.sources.name_checks import check_sampled
 
     for folder in options.media or ():
@@ -156,6 +114,6 @@ def check_models_exist(options: Options, in_memory: Sequence[str], marks: Marks)
             message = f"--media {folder}: {problem}"
             raise UserError(f"{message}; {hint}" if hint else message)
     for name in options.model or ():
-        if name not in in_memory:
+        if name not in options.in_memory:
             with marks.looking_up([name]):
                 check_sampled(name)

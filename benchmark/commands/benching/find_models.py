@@ -5,8 +5,7 @@
 2. `models_to_measure` has these sources loaded with the options for sampling, such as --steps. It returns a LazyModel
    for each row of the result table, which loads its weights again when its turn comes.
 
-A "module" is the user's own network, wrapped in a FlowModel. `call` holds what only a caller in Python can pass, such
-as models that are in memory.
+A "module" is the user's own network, wrapped in a FlowModel.
 """
 
 from collections.abc import Sequence
@@ -18,7 +17,7 @@ from pdmd.io.user_code.function_name import FUNCTION_NAME
 from pdmd.teachers import Compute, compute_in
 from pdmd.teachers.sources.model_source import FUNCTION, ModelSource, MovedTeacher
 
-from .options import Call, Options
+from .options import Options
 
 if TYPE_CHECKING:
     from ...running.unloaded import LazyModel
@@ -26,7 +25,7 @@ if TYPE_CHECKING:
 
 
 def find_models(
-    options: Options, call: Call, own_teacher: ModelSource | None, moved_teacher: MovedTeacher | None, marks: Marks
+    options: Options, own_teacher: ModelSource | None, moved_teacher: MovedTeacher | None, marks: Marks
 ) -> list[ModelSource]:
     """Return the source of each model in `options.model`.
 
@@ -42,9 +41,9 @@ def find_models(
     sources = []
     for name in options.model or []:
         with marks.looking_up([name]):
-            sources.append(call.in_memory.get(name) or _find_model(name, options, own_teacher, moved_teacher))
+            sources.append(options.in_memory.get(name) or _find_model(name, options, own_teacher, moved_teacher))
     check_is_used(moved_teacher, sources)
-    warn_of_newer_runs(name for name in options.model or [] if name not in call.in_memory)
+    warn_of_newer_runs(name for name in options.model or [] if name not in options.in_memory)
     if own_teacher and not any(source.module is own_teacher.module for source in sources):
         raise UserError(f"--teacher {own_teacher.name}: no model is named that is its student; name one with --model")
     for source in sources:
@@ -88,9 +87,7 @@ def _find_model(
     return find_trained(name, options.device, module=own_teacher.module)
 
 
-def models_to_measure(
-    options: Options, sources: Sequence[ModelSource], call: Call, is_from_python: bool
-) -> list[LazyModel]:
+def models_to_measure(options: Options, sources: Sequence[ModelSource]) -> list[LazyModel]:
     """Return the models in the order of the result table, with the teacher, sweeps and undistilled teachers that the
     options ask for. Print how each model is sampled."""
     from pdmd.io.console.terminal import show
@@ -103,9 +100,11 @@ def models_to_measure(
         compute, module = chosen_compute(options), source.module
         if module is None:
             return compute
-        return compute_in(module.device if module in call.modules else compute.device, options.dtype or module.dtype)
+        return compute_in(
+            module.device if module in options.modules_in_memory else compute.device, options.dtype or module.dtype
+        )
 
-    models = plan_models(sources, options, compute_of, is_from_python)
+    models = plan_models(sources, options, compute_of)
     for model in models:
         is_undistilled = model.identity.get("untrained")  # its name already says how it is sampled
         if not options.quiet and model.sampling and not is_undistilled:

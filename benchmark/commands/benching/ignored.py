@@ -1,14 +1,15 @@
-"""Warns of the options of `pdmd bench` and `pdmd.bench` that have no effect on the given input.
+"""Says what becomes of an option of `pdmd bench` or `pdmd.bench` that has no effect on the given input.
 
-For example, `pdmd bench --media clips/ --batch-size 4` samples nothing, and prints "--batch-size has no effect, since
-the samples of --media are already there". Each such kind of input is a Case, and the table IGNORED lists the cases of
-every option. `warn_for_requests` finds out which cases apply, and ../../running/ignored_options.py prints the lines.
+Each such kind of input is a Case, and there is one rule. An option is REFUSED if the user would miss what it asks for,
+as with `--media clips/ --steps 4`. It is IGNORED with a warning if it only says how to do work that is not needed, as
+with `--media clips/ --batch-size 4`. Both get the same line: "--steps has no effect, since the samples of --media are
+already there; leave it out".
 """
 
-from collections.abc import Mapping, Sequence
-from dataclasses import fields
-from typing import TYPE_CHECKING, Any
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
 
+from pdmd.errors import UserError
 from pdmd.io.files import named_files
 
 from ...running.ignored_options import (
@@ -17,6 +18,8 @@ from ...running.ignored_options import (
     Case,
     Table,
     measures_flow,
+    no_effect,
+    option_name,
     warn_of_ignored,
     warn_of_ignored_weights,
 )
@@ -31,6 +34,9 @@ if TYPE_CHECKING:
 # A Case has the reason that ends the warning, and may have advice.
 ONLY_MEDIA = Case("the samples of --media are already there")
 NO_MEDIA = Case("there is no folder of --media")
+NO_NAMED_MODEL = Case("no model is named", "name one with --model")
+NO_PIPELINE = Case("no model is a pipeline", "name one with --model")
+DRY_RUN = Case("--dry-run only prints the cost")
 ONLY_IMAGES = Case("this suite stores images, which are always lossless")
 ONE_AT_A_TIME = Case("these models make one sample at a time")
 ALREADY_LOADED = Case("these models are loaded already")
@@ -40,7 +46,23 @@ MIXTURE = Case("models of the teacher mixture have a benchmark of their own")
 
 _NO_PROMPTS = (UNCONDITIONAL, MIXTURE)
 
-#: For each option, the cases in which it has no effect.
+_UNTRAINED = ("with_untrained", "untrained_calls", "untrained_solver")
+_JUDGING = ("until_decided", "gates", "metric", "markdown", "junit", "html")
+_CHANGING_A_MODEL = ("lora", "lora_strength", "scheduler", "shift", "timesteps")
+_NEEDING_PROMPTS = ("action", "suite", "media", "names", "prompts", "seeds", "dry_run", "height", "width")
+
+#: For each case, the options that it refuses.
+REFUSED = {
+    PREPARE: ("with_teacher", "seeds", "dry_run", *_UNTRAINED, *_JUDGING),
+    DRY_RUN: ("json",),
+    ONLY_MEDIA: ("steps", "guidance", "negative_prompt", "height", "width", "seeds", "until_decided", *_UNTRAINED),
+    NO_MEDIA: ("names",),
+    NO_NAMED_MODEL: _CHANGING_A_MODEL,
+    NO_PIPELINE: ("scheduler", "shift", "timesteps"),
+    **dict.fromkeys(_NO_PROMPTS, (*_NEEDING_PROMPTS, *_CHANGING_A_MODEL, *_JUDGING)),
+}
+
+#: For each option, the cases that ignore it with a warning.
 IGNORED: Table = {
     # How models are sampled
     "teacher": (MIXTURE,),
@@ -67,7 +89,7 @@ IGNORED: Table = {
     "same_seed": (PREPARE, *_NO_PROMPTS),  # without a base, `same_seed_rule` warns
     "json": (PREPARE,),
     **dict.fromkeys(("needed", "gated", "command"), (PREPARE,)),
-    # These take effect, or are refused
+    # These take effect, or are REFUSED
     **dict.fromkeys(("action", "model", "media", "prompts", "seeds", "with_teacher"), ()),
     **dict.fromkeys(("lora", "lora_strength", "scheduler", "shift", "timesteps", "steps", "height", "width"), ()),
     **dict.fromkeys(("metric", "gates", "until_decided", "out", "dry_run", "quiet", "reports"), ()),
@@ -75,17 +97,31 @@ IGNORED: Table = {
 }
 
 
-def warn_for_requests(
-    options: Options, request_settings: Mapping[str, Any], requests: Sequence[Request], sources: Sequence[ModelSource]
-) -> None:
-    """Warn of each option that the user has given, and that all `requests` ignore.
+def cases_of_options(options: Options) -> list[Case]:
+    """Return the cases that the options show, before any model is found."""
+    applies = {
+        PREPARE: options.action,
+        DRY_RUN: options.dry_run,
+        ONLY_MEDIA: options.media and not options.model,
+        NO_MEDIA: not options.media,
+        NO_NAMED_MODEL: not options.model,
+    }
+    return [case for case, is_true in applies.items() if is_true]
 
-    There is a request for each suite to run, and a source for each model. `request_settings` are the keyword arguments
-    of `pdmd.bench` that have no option on the command line.
-    """
+
+def refuse_unused(options: Options, case: Case) -> None:
+    """Raise UserError if the user has given an option that this case refuses."""
+    unused = [option_name(name) for name in options.given if name in REFUSED[case]]
+    if unused:
+        raise UserError(no_effect(unused, case.reason, case.advice))
+
+
+def warn_for_requests(options: Options, requests: Sequence[Request], sources: Sequence[ModelSource]) -> None:
+    """Warn of each option that the user has given, and that all `requests` ignore. There is a request for each suite to
+    run, and a source for each model."""
     if requests[0].shard.rank > 0:
         return
-    given = [*changed_options(options), *request_settings]
+    given = options.given
     if options.suite in (DIVERSITY.name, FIRST_FRAMES):  # prepare-i2v makes the images of these suites
         given.remove("suite")
     if options.batch_size == 1 and options.model:  # even a model that takes no batches follows that
@@ -93,11 +129,6 @@ def warn_for_requests(
     warn_of_ignored(IGNORED, given, [PREPARE] if options.action else _cases_of(requests, sources))
     if options.weights and not options.action:
         warn_of_ignored_weights(named_files("--weights", options.weights), _usable_networks(requests))
-
-
-def changed_options(options: Options) -> list[str]:
-    """Return the names of the options that differ from their defaults."""
-    return [field.name for field in fields(Options) if getattr(options, field.name) != field.default]
 
 
 def _cases_of(requests: Sequence[Request], sources: Sequence[ModelSource]) -> list[Case]:

@@ -1,32 +1,34 @@
-"""The options of `pdmd bench`, with their help, and the further arguments of the function `pdmd.bench`.
+"""`Options`, the one record of the command `pdmd bench`'s options and the function `pdmd.bench`'s arguments.
 
-Each field of `Options` is one option: typer reads its type and its help from the annotation. The types in `shared` are
-options that other commands have too. `Call`, at the end, holds what only a caller in Python can pass.
+typer reads an option's type and its help from the annotation of its field. The types in `shared` are options that other
+commands have too. The last fields can only be set in Python.
 
 A help text may end with its default in brackets, after two spaces. pdmd/commands/help.py prints that as
 "[default: ...]".
 """
 
+import inspect
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import KW_ONLY, dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 import typer
 
 from pdmd.commands import shared_options as shared
+from pdmd.flow_model import FlowModel
+from pdmd.teachers.sources.model_source import ModelSource
 
 from ...suites import ALL
 from ..verdict_options import AllowUndecided, ReportOnly
 
-if TYPE_CHECKING:
-    from pdmd.flow_model import FlowModel
-    from pdmd.teachers.sources.model_source import ModelSource
+#: The fields of a Request that `pdmd.bench` takes, although the command has no option for them.
+REQUEST_SETTINGS = ("codec", "command", "gated", "media_first", "name_patterns", "needed", "reports", "shard")
 
 
 @dataclass(frozen=True)
 class Options:
-    """The arguments and options of the command line."""
+    """What the user asks of a benchmark."""
 
     action: Annotated[
         str | None,
@@ -250,6 +252,25 @@ class Options:
         typer.Option(metavar="FILE", help="Also write the student's comparison as JUnit XML, for CI."),
     ] = None
 
+    _: KW_ONLY  # what follows is not on the command line
+    is_from_python: bool = False
+    in_memory: Mapping[str, ModelSource] = field(default_factory=dict)  # Python objects, by their names in `model`
+    teacher_in_memory: FlowModel | None = None  # in place of --teacher FILE.py:FUNCTION
+    prompt_texts: Sequence[str] = ()  # a list of prompts; `prompts` is then a temporary file with the same prompts
+    request_settings: Mapping[str, Any] = field(default_factory=dict)  # by their names in REQUEST_SETTINGS
+
+    @property
+    def given(self) -> list[str]:
+        """Return the names of the settings that the user has changed from their defaults."""
+        changed = [option.name for option in COMMAND_LINE if getattr(self, option.name) not in (option.default, [])]
+        return [*changed, *self.request_settings]
+
+    @property
+    def modules_in_memory(self) -> list[FlowModel]:
+        """Return the FlowModels that were passed to `pdmd.bench`, whether as the teacher or among the models."""
+        modules = [self.teacher_in_memory, *(source.module for source in self.in_memory.values())]
+        return [module for module in modules if module is not None]
+
     @property
     def comparison_files(self) -> dict[str, Path]:
         """Return the files that the user wants the student's comparison in, by option."""
@@ -294,25 +315,9 @@ class Options:
         return self.steps[-1] if self.steps else None
 
 
-@dataclass(frozen=True)
-class Call:
-    """The arguments of `pdmd.bench` that the command's options cannot express.
-
-    in_memory       the sources of the models that are Python objects, by their placeholder names in `options.model`
-    teacher         the user's own teacher as a Python object; the command line gives it as --teacher FILE.py:FUNCTION
-    prompts         a list of prompts; `options.prompts` is then a temporary file with the same prompts
-    request         fields of the Request, which override the values from the options and the command line
-    shows_results   whether the table is printed
-    """
-
-    in_memory: Mapping[str, ModelSource] = field(default_factory=dict)
-    teacher: FlowModel | None = None
-    prompts: Sequence[str] = ()
-    request: Mapping[str, Any] = field(default_factory=dict)
-    shows_results: bool = True
-
-    @property
-    def modules(self) -> list[FlowModel]:
-        """Return the FlowModels that were passed to `pdmd.bench`, whether as the teacher or among the models."""
-        modules = [self.teacher, *(source.module for source in self.in_memory.values())]
-        return [module for module in modules if module is not None]
+#: The fields of Options that are on the command line, as the parameters of a function.
+COMMAND_LINE = [
+    parameter
+    for parameter in inspect.signature(Options).parameters.values()
+    if parameter.kind != parameter.KEYWORD_ONLY
+]

@@ -44,6 +44,7 @@ from pdmd.train.students.training_teacher import run_of, training_teacher
 
 from ...generating.earlier import TEACHER_SUFFIX
 from ...running.unloaded import Group, LazyModel, Memory
+from .ignored import NO_PIPELINE, refuse_unused
 from .options import Options
 
 if TYPE_CHECKING:
@@ -54,7 +55,7 @@ LOADED = "loaded"
 
 
 def plan_models(
-    sources: Sequence[ModelSource], options: Options, compute_of: Callable[[ModelSource], Compute], is_from_python: bool
+    sources: Sequence[ModelSource], options: Options, compute_of: Callable[[ModelSource], Compute]
 ) -> list[LazyModel]:
     """Return the models in the order of the result table. Only the first model stays in memory. With --with-teacher,
     the teacher comes first, and the others are judged against it.
@@ -70,7 +71,7 @@ def plan_models(
     has_lora = bool(options.lora) or any(source.loras for source in sources)
     untrained = options.wants_untrained
     with_teacher = options.with_teacher or (untrained and (has_students or has_lora))
-    rows = rows_of_named_models(sources, options, is_from_python, teacher_takes_overrides=with_teacher and has_students)
+    rows = rows_of_named_models(sources, options, teacher_takes_overrides=with_teacher and has_students)
     teacher = teacher_row(rows, options) if with_teacher else None
     if teacher and has_students:
         rows = [with_euler_steps_if_teacher(teacher.source, row) for row in rows]
@@ -134,9 +135,7 @@ class InMemory(ModelSource):
 # --- The rows of the named models
 
 
-def rows_of_named_models(
-    sources: Sequence[ModelSource], options: Options, is_from_python: bool, teacher_takes_overrides: bool
-) -> list[Row]:
+def rows_of_named_models(sources: Sequence[ModelSource], options: Options, teacher_takes_overrides: bool) -> list[Row]:
     """Return a row for each named model, and for each LoRA strength of a pipeline.
 
     The height and width apply to all models. The other overrides, such as --steps, only suit pipelines and modules.
@@ -155,16 +154,14 @@ def rows_of_named_models(
         raise UserError("--lora-strength needs a LoRA: add --lora FILE, or leave it out")
     if options.lora:
         _say_who_gets_lora(sources, pipelines or students)
-    if not pipelines and options.scheduler:
-        raise UserError("--scheduler changes a pipeline, but no student or function; name one with --model")
-    if not pipelines and (options.shift is not None or options.timesteps is not None):
-        raise UserError("--shift and --timesteps change a pipeline, but no student or function; name one with --model")
+    if not pipelines:
+        refuse_unused(options, NO_PIPELINE)
     rows = []
     for source in sources:
         if is_pipeline(source) and source.kind == MODULE:
             rows += [replace(row, name="") for row in _rows_of_pipeline(source, options)]  # a module keeps its name
         elif is_pipeline(source):
-            rows += _rows_of_pipeline(_with_shared_noise_or_size(source, sources, is_from_python), options)
+            rows += _rows_of_pipeline(_with_shared_noise_or_size(source, sources, options.is_from_python), options)
         elif pipelines:  # a student or function next to a pipeline, which takes the overrides
             rows.append(Row(source))
         else:  # a student or function, and no pipeline is named

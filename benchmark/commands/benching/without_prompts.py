@@ -26,12 +26,6 @@ from .options import Options
 if TYPE_CHECKING:
     from .old_results import Marks
 
-#: The options that only make sense for models with prompts.
-PROMPT_OPTIONS = (
-    *("action", "suite", "media", "names", "prompts", "seeds", "dry_run", "until_decided", "gates", "metric"),
-    *("lora", "lora_strength", "scheduler", "shift", "timesteps", "height", "width", "markdown", "junit", "html"),
-)
-
 
 @dataclass(frozen=True)
 class Measured:
@@ -147,17 +141,7 @@ def _check_options(options: Options, names: Sequence[str], kind: str, case: Case
     has_other_models = len(names) < len(options.model or [])
     if has_other_models:
         raise UserError(f"{names[0]} is {kind}: leave out all other models")
-    changed = ignored.changed_options(options)
-    refused = [_as_typed(options, name) for name in changed if name in PROMPT_OPTIONS]
-    if refused:
-        raise UserError(f"{names[0]} is {kind}: leave out {', '.join(refused)}")
+    ignored.refuse_unused(options, case)
     if len(options.steps or ()) > 1:
         note(f"models {kind} make no sweep; only --steps {options.last_steps} is used")
-    warn_of_ignored(ignored.IGNORED, changed, [case])
-
-
-def _as_typed(options: Options, name: str) -> str:
-    """Return a field of Options as it appears on the command line, such as --dry-run for `dry_run`."""
-    if name == "action":  # an argument, and not an option
-        return str(options.action)
-    return f"--{name.replace('_', '-')}"
+    warn_of_ignored(ignored.IGNORED, options.given, [case])

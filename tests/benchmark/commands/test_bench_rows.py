@@ -86,4 +86,4 @@ def test_guidance_0_is_no_guidance_and_keeps_the_prompt(wan_folder, scheduler) -
 
 def test_bad_options_for_untrained_rows_are_refused(refused, tmp_path) -> None:
     assert "--untrained-solver heun" in refused("bench", "--model=sprites", "--untrained-solver=heun")
-    assert "--model" in refused("bench", "--media", tmp_path, "--with-untrained")
+    assert "--with-untrained has no effect" in refused("bench", "--media", tmp_path, "--with-untrained")
