@@ -33,8 +33,8 @@ from pdmd.io.files import lock_folder, typed_path
 from pdmd.io.prompt_files.foreign_prompts import MEDIA
 from pdmd.io.prompt_files.image_columns import (
     DESCRIBED,
+    check_files_are_used,
     described_images,
-    dropped_inputs,
     source_images,
     unused_columns,
     unused_file_columns,
@@ -290,11 +290,7 @@ def _how_to_supply(suite: Suite, model: Model, file: Path | None, limit: int | N
 
 def check_no_dropped_inputs(file: Path, model: Model) -> None:
     """Raise UserError if a prompt file names inputs, such as control videos, that the model would not get."""
-    if columns := dropped_inputs(read_rows(file), model.first_frames, edits=model.frames == 1):
-        raise UserError(
-            f"{file}: {model.name} would not get the files in {' and '.join(map(repr, columns))}; to sample without "
-            "them, remove that column"
-        )
+    check_files_are_used(read_rows(file), file, model.name, model.first_frames, model.frames)
 
 
 def unused_files(file: Path, model: Model, replaced_by: str = "", names_samples: bool = False) -> str:

@@ -3,10 +3,11 @@
 import json
 from pathlib import Path
 
+import pandas as pd
 import pytest
 
 from pdmd.errors import UserError
-from pdmd.io.prompt_files.image_columns import image_columns, row_images, unused_columns
+from pdmd.io.prompt_files.image_columns import check_files_are_used, image_columns, row_images, unused_columns
 from pdmd.io.prompt_files.prompt_file import parse_rows, read_rows
 
 
@@ -64,3 +65,63 @@ def test_a_column_is_known_however_a_spreadsheet_spells_it(header: str) -> None:
     rows = parse_rows(f"Prompt,File Name,{header}\nmake it rain,after.png,a.png\n".encode(), "p.csv")
     for edits, images in (True, ["a.png"]), (False, ["after.png"]):
         assert row_images(rows[0][1], image_columns(rows, edits)[0]) == images
+
+
+def refusal(file: Path, frames: int = 5) -> str:
+    """Return why a model that takes no images refuses a file of prompts, or ""."""
+    try:
+        check_files_are_used(read_rows(file), file, "wan", takes_images=False, frames=frames)
+    except UserError as error:
+        return str(error)
+    return ""
+
+
+@pytest.mark.parametrize(
+    ("column", "cells", "frames", "refused_cell"),
+    [
+        ("notes", ["approved by Anna", "too dark", "client wants it delivered as .mp4"], 5, ""),
+        ("notes", ["", "looks better than the old render.png"], 5, ""),
+        ("notes", ["like the old render.png", "ok", "send it as .mp4"], 5, ""),
+        ("pose", ["none", "b.png"], 5, "b.png"),
+        ("depth", ["my maps/a cat.tiff", "my maps/a dog.tiff"], 1, "my maps/a cat.tiff"),
+        ("ref", ["not needed here", "on the disk.png"], 1, "on the disk.png"),
+        ("file_name", ["a cat.png"], 5, "a cat.png"),  # first frames
+        ("file_name", ["a.png", "b.png"], 1, ""),  # a data set's results
+        ("path", ["a.jpg", "b.mp4"], 5, ""),
+        ("image", ["a cat sits on a wall"], 5, ""),  # a description of the first frame
+    ],
+)
+@pytest.mark.parametrize("ending", [".csv", ".jsonl", ".parquet"])
+def test_files_are_told_from_notes(tmp_path, column, cells, frames, refused_cell, ending) -> None:
+    (tmp_path / "on the disk.png").touch()
+    table, file = pd.DataFrame({"prompt": "a cat", column: cells}), tmp_path / f"p{ending}"
+    if ending == ".parquet":
+        pytest.importorskip("pyarrow")
+        table.to_parquet(file)
+    else:
+        file.write_text(table.to_csv(index=False) if ending == ".csv" else table.to_json(orient="records", lines=True))
+    if not refused_cell:
+        assert not refusal(file, frames)
+        return
+    number = cells.index(refused_cell) + (2 if ending == ".csv" else 1)
+    assert f" {number}: wan would not get the file {refused_cell!r} in the column {column!r}" in refusal(file, frames)
+
+
+def test_nested_images_are_found(tmp_path: Path) -> None:
+    pytest.importorskip("pyarrow")
+    table = pd.DataFrame({"prompt": ["a", "b"], "ref": [None, {"bytes": b"\xff", "path": "1.png"}]})
+    table.to_parquet(tmp_path / "p.parquet")
+    assert "row 2: wan would not get the file '1.png'" in refusal(tmp_path / "p.parquet")
+    (tmp_path / "p.jsonl").write_text('{"prompt": "a", "controls": [{"type": "depth", "path": "1.png"}]}')
+    assert "'1.png' in the column 'controls'" in refusal(tmp_path / "p.jsonl")
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize("column", ["image", "file_name"])
+def test_every_command_refuses_first_frames_for_a_model_that_takes_none(refused, tmp_path, column) -> None:
+    file = tmp_path / "p.csv"
+    file.write_text(f"prompt,{column}\na red circle,1.png\n")
+    bench = "bench", "--model=sprites", f"--prompts={file}"
+    train = "train", "--teacher=sprites", f"--set=prompts={file}"
+    for command in train, (*train, "--dry-run"), bench, (*bench, "--dry-run"), ("sample", "sprites", bench[-1]):
+        assert f"sprites would not get the file '1.png' in the column '{column}'" in refused(*command)

@@ -72,9 +72,9 @@ def test_ti2v_as_published_points_to_its_remedy(tmp_path, refused) -> None:
     with pytest.raises(UserError, match=remedy):
         check_columns_are_used(teacher, rows, tmp_path / "list.csv")
     for column in "control_path", "control_video", "Depth map":
-        with pytest.raises(UserError, match=f"would drop the files in '{column}'"):
+        with pytest.raises(UserError, match=rf"line 2: .* 'a.mp4' in the column '{column}'"):
             check_columns_are_used(teacher, [("line 2", {"text": "a", column: "a.mp4"})], tmp_path / "list.csv")
     nested = {"text": "a", "pose": {"bytes": None, "path": "a.png"}}
-    with pytest.raises(UserError, match="would drop the files in 'pose'"):
+    with pytest.raises(UserError, match=r"line 2: .* 'a.png' in the column 'pose'"):
         check_columns_are_used(teacher, [("line 2", nested)], tmp_path / "list.csv")
     check_columns_are_used(teacher, [("line 2", {"text": "a", "video": "a.mp4"})], tmp_path / "list.csv")  # a data set

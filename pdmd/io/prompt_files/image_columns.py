@@ -10,13 +10,15 @@ and not from that result, so it needs only the source.
 A `Row` is a prompt's place in its file and its cells, such as ("a.csv, line 2", {"text": "a cat", "image": "1.png"}).
 """
 
+import os
 import re
 from collections.abc import Collection, Mapping, Sequence
+from pathlib import Path
 from typing import Any
 
 from pdmd.errors import UserError
-from pdmd.io.prompt_files.foreign_prompts import MEDIA
-from pdmd.io.prompt_files.prompt_table import TEXT, Row
+from pdmd.io.files import typed_path
+from pdmd.io.prompt_files.prompt_table import ENDINGS, STILLS, TEXT, Row
 
 #: The images to edit, as DiffSynth-Studio, musubi-tuner and diffusers' scripts name them. Several references may have
 #: numbered columns, such as control_path_0 and control_path_1.
@@ -91,13 +93,29 @@ def _is_described_column(column: str) -> bool:
     return column in FILE_COLUMNS or column in _described_columns([column])
 
 
-def dropped_inputs(rows: Sequence[Row], takes_images: bool, edits: bool) -> list[str]:
-    """Return the columns of images or clips that a model would not get, whatever they are called.
+def check_files_are_used(
+    rows: Sequence[Row], path: Path, model: str, takes_images: bool, frames: int, advice: str = ""
+) -> None:
+    """Raise UserError if a column names images or clips that a model would not get, whatever the column is called.
 
-    The exception is the file that a data set's caption describes, as in `video`. That is no input, but a result.
+    The exception is a data set's own file, which its caption describes, as in `video`. That is no input, but a result.
+    Only still images cannot be the results of a model that makes clips, so for such a model they are first frames.
+
+    `frames` is the length of the model's samples, or 0 if that is unknown. `advice` says how the files could be used.
     """
-    unused = unused_columns(rows, _used_columns(rows, takes_images, edits))
-    return [column for column in unused if is_source_column(column) or not _is_described_column(column)]
+    if path.is_dir() or path.suffix.lower() == ".txt":  # these have no columns that the user could remove
+        return
+    used = _used_columns(rows, takes_images, edits=frames == 1)
+    for column in unused_columns(rows, used, path.parent):
+        files = _files_in(rows, column, path.parent)
+        are_stills = all(name.lower().endswith(STILLS) for _, name in files)
+        are_first_frames = are_stills and frames > 1 and not takes_images
+        if is_source_column(column) or not _is_described_column(column) or are_first_frames:
+            where, name = files[0]
+            raise UserError(
+                f"{where}: {model} would not get the file {name!r} in the column {column!r}{advice}; to go on without "
+                "these files, remove that column"
+            )
 
 
 def _used_columns(rows: Sequence[Row], takes_images: bool, edits: bool) -> set[str]:
@@ -123,27 +141,43 @@ def unused_file_columns(rows: Sequence[Row], takes_images: bool, edits: bool) ->
     filled: dict[str, None] = {}  # an ordered set
     for _, row in rows:
         for column, cell in row.items():
-            if cell and (column != "image" or _names_media(cell)):
+            if cell and (column != "image" or any(text.lower().endswith(ENDINGS) for text in _texts_in(cell))):
                 filled[column] = None
     return [column for column in filled if column not in used and is_file_column(column)]
 
 
-def unused_columns(rows: Sequence[Row], used: Collection[str]) -> list[str]:
-    """Return the columns that name images or clips, apart from those that are `used` and those that hold prompts."""
-    unused: list[str] = []
+def unused_columns(rows: Sequence[Row], used: Collection[str], folder: Path = Path()) -> list[str]:
+    """Return the columns that name images or clips, apart from those that are `used` and those that hold prompts.
+    Their paths are relative to `folder`."""
+    columns: dict[str, None] = {}  # an ordered set
     for _, row in rows:
-        for column, cell in row.items():
-            if column in used or column in TEXT or column in unused:
-                continue
-            if _names_media(cell):
-                unused.append(column)
-    return unused
+        columns |= dict.fromkeys(row)
+    return [column for column in columns if column not in (*used, *TEXT) and _files_in(rows, column, folder)]
 
 
-def _names_media(cell: Any) -> bool:
-    if isinstance(cell, Mapping):  # Hugging Face stores an image as {"bytes": null, "path": "1.png"}
-        return any(map(_names_media, cell.values()))
-    return any(name.lower().endswith(MEDIA) for name in file_names(cell))
+def _files_in(rows: Sequence[Row], column: str, folder: Path) -> list[tuple[str, str]]:
+    """Return the place and the name of each image or clip in a column.
+
+    A text with spaces may be a path, as "my clips/a cat.mp4" is, or a note, as "better than the old render.png" is. It
+    counts as a path if pdmd knows the column, if the column has several texts that all end like files, or if it exists.
+    """
+    texts: list[tuple[str, str]] = []
+    for where, row in rows:
+        texts += [(where, text) for text in _texts_in(row.get(column))]
+    candidates = [(where, text) for where, text in texts if text.lower().endswith(ENDINGS)]
+    if is_file_column(column) or len(candidates) == len(texts) > 1:
+        return candidates
+    return [(where, text) for where, text in candidates if " " not in text or os.path.isfile(typed_path(text, folder))]
+
+
+def _texts_in(cell: Any) -> list[str]:
+    """Return the texts in a cell, at any depth. Hugging Face stores an image as {"bytes": null, "path": "1.png"}."""
+    if not isinstance(cell, Mapping | list):
+        return file_names(cell)
+    texts = []
+    for item in cell.values() if isinstance(cell, Mapping) else cell:
+        texts += _texts_in(item)
+    return texts
 
 
 def _columns_with_images(row: Mapping[str, Any], source: str | None) -> list[str]:

@@ -22,6 +22,9 @@ TABLES = {".csv": ",;\t", ".tsv": "\t,;"}
 PARQUET, PARQUET_ENDING = b"PAR1", ".parquet"
 #: The names of a column or a JSON key that holds the prompt. The last two are VBench's and Open-Sora's.
 TEXT = ("text", "prompt", "caption", "prompt_en", "cap")
+#: The endings of still images, and those of all images and clips, by which a column of files is recognised.
+STILLS = (".png", ".jpg", ".jpeg", ".webp", ".bmp", ".tif", ".tiff", ".avif", ".heic")
+ENDINGS = (*STILLS, ".mp4", ".mov", ".mkv", ".avi", ".webm", ".gif", ".m4v", ".mpg", ".mpeg")
 MAX_TITLE_LINES = 10  # above a table's header
 MAX_HEADER_WORDS = 3  # in the name of a column
 
@@ -132,7 +135,7 @@ def _is_header(line: str, separators: str) -> bool:
 def parquet_rows(content: bytes, name: str) -> list[Row]:
     """Return the rows of a Parquet file. Raises UserError if the file cannot be read.
 
-    Only the prompts, their ids and the names of images or clips are read, because other columns can be large.
+    Only the prompts, their ids and the names of images or clips are kept, because other columns can be large.
     """
     try:
         from pyarrow.parquet import ParquetFile
@@ -144,16 +147,19 @@ def parquet_rows(content: bytes, name: str) -> list[Row]:
         columns = file.schema_arrow.names
         header = [column.casefold() for column in columns]
         prompt_column = columns[header.index(_prompt_column(header, columns, name))]
-        other_columns = [field.name for field in file.schema_arrow if _is_id(field) or _may_name_files(field)]
-        records = file.read([prompt_column, *other_columns]).to_pylist()
+        prompts = file.read([prompt_column]).column(0).to_pylist()
+        others = {}
+        for field in file.schema_arrow:
+            if field.name != prompt_column:
+                others |= _ids_or_files(file, field)
     except (OSError, ValueError) as error:
         raise UserError(f"cannot read prompts {name}: {first_line(error)}") from error
     rows: list[Row] = []
-    for number, record in enumerate(records, start=1):
-        where = f"{name}, row {number}"
-        cells = {column.casefold(): _as_in_json(record[column], where) for column in other_columns}
+    for index, prompt in enumerate(prompts):
+        where = f"{name}, row {index + 1}"
+        cells = {column: _as_in_json(values[index], where) for column, values in others.items()}
         filled = {column: cell for column, cell in cells.items() if cell not in (None, "", [])}
-        rows.append((where, filled | {"text": _prompt_in(record[prompt_column], prompt_column, where)}))
+        rows.append((where, filled | {"text": _prompt_in(prompt, prompt_column, where)}))
     return rows
 
 
@@ -191,16 +197,25 @@ def parquet_columns(content: bytes) -> list[str]:
     return [name.casefold() for name in names if not name.startswith("__index_level_")]  # pandas adds its index
 
 
-def _is_id(field: Any) -> bool:
-    return bool(field.name.casefold() == "id")
-
-
-def _may_name_files(field: Any) -> bool:
-    """Return whether a column of Parquet holds strings or lists of strings, under a name that suggests files."""
+def _ids_or_files(file: Any, field: Any) -> dict[str, list[Any]]:
+    """Return a column of a Parquet file under its name in lower case, if it has ids or names files; otherwise {}."""
     from pyarrow import types
 
-    kind = field.type
+    name, kind = field.name.casefold(), field.type
+    if types.is_struct(kind) and "path" in [part.name for part in kind]:  # an image of Hugging Face, beside its bytes
+        images = file.read([f"{field.name}.path"]).column(0).to_pylist()
+        return {name: [image and image["path"] for image in images]}
     while hasattr(kind, "value_type"):  # a list, or a dictionary of strings
         kind = kind.value_type
     is_text = types.is_string(kind) or types.is_large_string(kind) or str(kind) == "string_view"
-    return bool(is_text and re.search("image|video|file.?name|control.?path", field.name.casefold()))
+    if not (is_text or name == "id"):
+        return {}
+    cells = file.read([field.name]).column(0).to_pylist()
+    is_needed = re.search("^id$|image|video|file.?name|control.?path", name) or any(map(_ends_like_file, cells))
+    return {name: cells} if is_needed else {}
+
+
+def _ends_like_file(cell: Any) -> bool:
+    if isinstance(cell, list):
+        return any(map(_ends_like_file, cell))
+    return isinstance(cell, str) and cell.lower().endswith(ENDINGS)

@@ -20,10 +20,9 @@ from pdmd.errors import UserError
 from pdmd.io.console.once import log_once_per_command
 from pdmd.io.files import typed_path
 from pdmd.io.prompt_files.image_columns import (
-    dropped_inputs,
+    check_files_are_used,
     image_columns,
     row_images,
-    unused_columns,
     unused_file_columns,
 )
 from pdmd.io.prompt_files.prompt_file import Log, Row, read_rows
@@ -32,9 +31,6 @@ from pdmd.teachers.input_images import MAY_STRETCH, aspect_ratio, shape_warning
 from pdmd.teachers.sources.published import TI2V_ADVICE
 from pdmd.train.data.long_lists import training_subset
 from pdmd.train.data.sizes import parse_sizes
-
-#: Columns of still images. For a video model they hold first frames, and otherwise often a data set's results.
-STILL_IMAGES = ("image", "images", "image_path")
 
 
 def images_for(teacher: Teacher, rows: Sequence[Row], folder: Path) -> ImageFiles | None:
@@ -126,25 +122,16 @@ def check_columns_are_used(teacher: Teacher, rows: Sequence[Row], path: Path) ->
 
     A data set's own files, such as its clips in `video`, are only mentioned, because distillation needs none.
     """
-    # A folder of captions and a text file have no columns that the user has written.
-    if path.is_dir() or path.suffix.lower() == ".txt":
+    is_5b = getattr(teacher, "is_5b", False)  # Wan2.2-TI2V-5B, which can also be set up to start from images
+    advice = TI2V_ADVICE if is_5b and not teacher.first_frames else ""
+    check_files_are_used(rows, path, f"teacher {teacher.name}", teacher.first_frames, teacher.frames, advice)
+    if path.is_dir() or path.suffix.lower() == ".txt":  # these have no columns that the user has written
         return
     used: dict[str, None] = {}  # an ordered set
     if teacher.first_frames:
         for columns in image_columns(rows, teacher.edits):
             used |= dict.fromkeys(columns)
     reason = f"the teacher starts from {_quoted(list(used))}" if used else "the teacher gets only prompts"
-
-    inputs = dropped_inputs(rows, teacher.first_frames, teacher.edits)
-    if teacher.frames > 1 and not teacher.first_frames:
-        inputs += [column for column in unused_columns(rows, inputs) if column in STILL_IMAGES]
-    if inputs:
-        is_5b = getattr(teacher, "is_5b", False)  # Wan2.2-TI2V-5B, which can also be set up to start from images
-        advice = TI2V_ADVICE if is_5b and not used else "; to use them, name a teacher that starts from them"
-        raise UserError(
-            f"{path}: training would drop the files in {_quoted(inputs)}, because {reason}{advice}; to train without "
-            "them, remove that column"
-        )
     if unused := unused_file_columns(rows, teacher.first_frames, teacher.edits):
         log_once_per_command(f"{path}: the files in {_quoted(unused)} are not used, because {reason}")
 

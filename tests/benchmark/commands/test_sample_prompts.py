@@ -118,7 +118,7 @@ def test_a_column_of_inputs_that_the_model_would_not_get_is_refused(cli, capfd, 
     bench = "bench", "--model=my.py:clip", "--suite=motion"
     for command in ("sample", "my.py:clip"), bench, (*bench, "--dry-run"):
         assert cli(*command, "--prompts=table.csv") == 2
-        assert f"would not get the files in '{column}'" in capfd.readouterr().err
+        assert f"would not get the file 'cat.mp4' in the column '{column}'" in capfd.readouterr().err
 
 
 EIGHT = [f"a {word} circle" for word in "red green blue white yellow purple small large".split()]
