@@ -8,7 +8,7 @@ Generation is deterministic to the last bit. The other samples in a batch can ch
 batch is a fixed slice of the suite's samples, and the last batch is padded. Another batch size gives other samples.
 
 A sample's "identity" is a hash of all that determines it: the model, its settings, the prompt and the seed. A sample
-whose identity is in the folder's manifest is reused, so an interrupted run loses nothing.
+whose identity is in the folder's manifest is reused, so an interrupted run can resume.
 
 Old samples are reused only as far as pdmd can tell that the model would make them again today. A base is the
 exception, since its clips are the cost of a benchmark (generating/reuse.py).

@@ -93,6 +93,17 @@ def test_other_prompts_with_the_same_ids_destroy_no_sample(prompts, renderer, tm
     assert len(renderer.asked) == 2 * 8
 
 
+@pytest.mark.parametrize(("change", "calls"), [({}, 32 + 8), ({"colour": "red"}, 8 + 56)])
+def test_a_users_module_resumes_after_a_check_of_a_few_whole_batches(change, calls, make_renderer, tmp_path) -> None:
+    prompts = load_prompts(SUITE, "sprites", limit=56)
+    interrupted, resumed = make_renderer(frames=2), make_renderer(frames=2, **change)
+    interrupted.fail_after = 48
+    with pytest.raises(KeyboardInterrupt):
+        generate(Generation(SUITE, prompts, interrupted, has_user_code=True), tmp_path)
+    assert len(generate(Generation(SUITE, prompts, resumed, has_user_code=True), tmp_path)) == 56
+    assert len(resumed.asked) == calls
+
+
 def test_samples_of_another_batch_size_are_made_again_and_never_mixed(prompts, make_renderer, tmp_path) -> None:
     model = make_renderer()
     model.fail_after = 2

@@ -169,7 +169,8 @@ def test_an_interrupted_run_continues_and_equals_a_whole_run(baseline, whole, tm
     model.fail_after = None
     (result,) = bench(tmp_path, model, base=baseline)
     assert "passed after all 40 prompts" in str(pdmd.compare(baseline, result))
-    assert len(model.asked) == len(measured) == PROMPTS
+    assert len(model.asked) == PROMPTS + 24  # an object of the user's has to show that it still makes those samples
+    assert len(measured) == PROMPTS
     bench(tmp_path, model, until_decided=False)
     assert checksums(result.parent) == checksums(whole)
     assert load(result).generation == load(whole / "result.json").generation
