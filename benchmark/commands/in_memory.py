@@ -129,7 +129,8 @@ def _source_of(model: Any) -> ModelSource:
     Raises UserError for any other object. That includes a bare torch module and a diffusers pipeline, although both are
     callable.
     """
-    from pdmd.teachers.sources.model_source import FUNCTION, of_module
+    from pdmd.teachers.sources.find import of_module
+    from pdmd.teachers.sources.model_source import FUNCTION
 
     from .benching.rows import LOADED, InMemory
 

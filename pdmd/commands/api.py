@@ -123,7 +123,6 @@ def load_student(
     """
     from pdmd.sample import Student, load_source
     from pdmd.teachers import compute_in
-    from pdmd.teachers.sources.model_source import find_model
     from pdmd.train.students.trained import check_is_used, find_trained, read_teacher_option
 
     name = as_name("run", run)
@@ -136,7 +135,7 @@ def load_student(
             compute = compute_in(device or module.device, module.dtype)
         else:
             compute = compute_in(device or "cpu")
-        source = find_trained(name, compute.device, find_model, module, moved_teacher)
+        source = find_trained(name, compute.device, module, moved_teacher)
         if not source.student:
             raise UserError(f"{run} is not a student; load any model with pdmd.sample.load_model")
         check_is_used(moved_teacher, [source])  # raises if the student was distilled from other weights

@@ -60,7 +60,6 @@ def export(
     from pdmd.export.formats import export as export_student
     from pdmd.io.console.progress import announce
     from pdmd.teachers import compute_in
-    from pdmd.teachers.sources.model_source import find_model
     from pdmd.train.run_names import warn_of_newer_runs
     from pdmd.train.students.trained import check_is_used, find_trained, read_teacher_option
 
@@ -78,7 +77,7 @@ def export(
     if own_teacher:
         raise not_a_pipeline(model)
     try:
-        source = find_trained(model, device, find_model, moved=moved)
+        source = find_trained(model, device, moved=moved)
     except MissingModuleError as error:  # giving the module would not help
         raise not_a_pipeline(model) from error
     check_is_used(moved, [source])

@@ -29,9 +29,10 @@ from pdmd.io.outputs import json_output
 from pdmd.io.user_code.function_name import FUNCTION_NAME
 from pdmd.teachers import MIXTURE, MODULE, PIPELINE, UNCONDITIONAL
 from pdmd.teachers.sources.built_in import BUILT_IN_MODULES
+from pdmd.teachers.sources.find import find_planned
 from pdmd.teachers.sources.lora_files import local_lora_file
 from pdmd.teachers.sources.model_files import has_student
-from pdmd.teachers.sources.model_source import ModelSource, find_planned
+from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.name_checks import NEEDS_NO_GPU, check_planned
 from pdmd.teachers.sources.recorded_loras import RecordedLoras
 from pdmd.teachers.sources.run_layout import CHECKPOINTS, RUNS, STUDENT

@@ -35,8 +35,9 @@ from pdmd.io.files import parse_toml
 from pdmd.io.strict import check, read
 from pdmd.plan import METHODS
 from pdmd.teachers import PIPELINE
+from pdmd.teachers.sources.find import find_planned
 from pdmd.teachers.sources.lora_files import is_on_disk
-from pdmd.teachers.sources.model_source import ModelSource, find_planned
+from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.name_checks import full_name
 
 #: Settings that override a recipe: as KEY=VALUE, or as Python's values.

@@ -21,7 +21,7 @@ from pdmd.io.checksums import write_sums
 from pdmd.io.files import check_place, remove_abandoned_parts, whole_folder
 from pdmd.teachers import PIPELINE, UNCONDITIONAL, Compute
 from pdmd.teachers.sources.model_files import CARD
-from pdmd.teachers.sources.model_source import ModelSource, find_model
+from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.name_checks import check_name
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder
 from pdmd.teachers.sources.run_layout import STUDENT, check_is_finished
@@ -55,7 +55,7 @@ def export(
     """
     compute = compute or Compute()
     check(model if isinstance(model, str) else model.name, to, form)
-    source = find_trained(model, compute.device, find_model) if isinstance(model, str) else model
+    source = find_trained(model, compute.device) if isinstance(model, str) else model
     remove_abandoned_parts(to)
     if form == "onnx":
         _export_onnx(source, to, compute)

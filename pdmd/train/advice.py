@@ -19,7 +19,7 @@ from pdmd.errors import OutOfMemory, UserError, out_of_memory
 from pdmd.plan import WARM_START
 from pdmd.run import Run
 from pdmd.teachers import MIXTURE, MODULE, PIPELINE
-from pdmd.teachers.sources.model_source import find_model
+from pdmd.teachers.sources.find import find_model
 from pdmd.train.networks import learning_rate_of, reference_width
 from pdmd.train.saved_state import checkpoints
 from pdmd.train.task import Task

@@ -21,8 +21,9 @@ from pdmd.io.files import whole_folder
 from pdmd.teachers import PIPELINE, Compute, Teacher
 from pdmd.teachers.family import TeacherOptions
 from pdmd.teachers.load import load_with_options, save_student
+from pdmd.teachers.sources.find import find_model
 from pdmd.teachers.sources.model_files import CARD, SettingChange
-from pdmd.teachers.sources.model_source import ModelSource, find_model
+from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.run_layout import PROBE_FILE
 from pdmd.train.data.batches import Batches
 from pdmd.train.data.sizes import size_settings

@@ -13,7 +13,7 @@ from pdmd.config import make_config
 from pdmd.io.checksums import SUMS
 from pdmd.io.records import differences
 from pdmd.run import Run
-from pdmd.teachers.sources.model_source import find_planned
+from pdmd.teachers.sources.find import find_planned
 from pdmd.train.memory.sizes import Size
 from pdmd.train.saved_state.retention import kept_in_words
 

@@ -31,8 +31,8 @@ from pdmd.io.files import lock_folder, temporary_path
 from pdmd.sample import load_model, noise
 from pdmd.teachers import Compute
 from pdmd.teachers.load import load_teacher
+from pdmd.teachers.sources.find import find_model
 from pdmd.teachers.sources.model_files import BOUNDARY_MARGIN, StudentFile, read_student
-from pdmd.teachers.sources.model_source import find_model
 from pdmd.teachers.students import pipeline_students
 from pdmd.teachers.students.comfyui import workflow
 from pdmd.teachers.students.other_programs import other_programs

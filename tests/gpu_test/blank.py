@@ -16,7 +16,7 @@ from pdmd.teachers.families import FAMILIES
 from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.runtime.embeddings import Embeddings, Rows
 from pdmd.teachers.runtime.lora import in_dtype
-from pdmd.teachers.sources.model_source import find_planned
+from pdmd.teachers.sources.find import find_planned
 from pdmd.teachers.sources.published import Blueprint, build_part
 
 #: The number of tokens in every prompt's embedding. Wan pads them to 512.

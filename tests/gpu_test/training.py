@@ -32,7 +32,7 @@ from pdmd.sample import noise
 from pdmd.step import fresh_samples, update_critic, update_student
 from pdmd.teachers.runtime.embeddings import Embeddings
 from pdmd.teachers.sources.built_in import SHIPPED
-from pdmd.teachers.sources.model_source import find_planned
+from pdmd.teachers.sources.find import find_planned
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder
 from pdmd.train.data.batches import Batches
 from pdmd.train.loop import train

@@ -12,7 +12,7 @@ from pdmd.errors import UserError
 from pdmd.io import files
 from pdmd.io.checksums import check_student, write_sums
 from pdmd.io.files import cache_folder, check_new, check_place, typed_path, whole_folder, write_text
-from pdmd.teachers.sources.model_source import find_model
+from pdmd.teachers.sources.find import find_model
 from tests.support.systems import needs_posix
 
 

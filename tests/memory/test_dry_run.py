@@ -21,7 +21,7 @@ from pdmd.teachers.families.stock.tiles import in_tiles_if_needed
 from pdmd.teachers.families.wan import Wan
 from pdmd.teachers.interface import TokenLimit
 from pdmd.teachers.load import load_teacher
-from pdmd.teachers.sources.model_source import find_model
+from pdmd.teachers.sources.find import find_model
 from pdmd.teachers.sources.published import HUB_IDS, PUBLISHED
 from pdmd.teachers.students.pipeline_students import save
 from pdmd.train.memory import advice, counting, estimate, fitting, gpu_dry_run, sizes

@@ -16,7 +16,7 @@ from pdmd.io.prompt_files.prompt_file import read_rows
 from pdmd.sample import load_model
 from pdmd.teachers import EMBEDDED, Lora
 from pdmd.teachers.load import load_teacher, save_student
-from pdmd.teachers.sources.model_source import find_model, find_planned
+from pdmd.teachers.sources.find import find_model, find_planned
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder
 from pdmd.train.memory import advice, estimate, gpu_dry_run, machine, sampling, sizes
 from pdmd.train.memory.machine import GPU, read_gpus

@@ -15,7 +15,7 @@ from pdmd.sample import guided_flow, noise
 from pdmd.teachers import Compute
 from pdmd.teachers.families.wan import Wan
 from pdmd.teachers.runtime.embeddings import Embeddings
-from pdmd.teachers.sources.model_source import find_planned
+from pdmd.teachers.sources.find import find_planned
 from pdmd.teachers.sources.published import PUBLISHED, Blueprint
 from pdmd.train.data.batches import Batches
 from pdmd.train.memory import estimate, sizes

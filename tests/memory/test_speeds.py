@@ -5,7 +5,7 @@ import torch
 
 from pdmd.config import make_config
 from pdmd.teachers.runtime.runner import Runner
-from pdmd.teachers.sources.model_source import find_planned
+from pdmd.teachers.sources.find import find_planned
 from pdmd.train import loop
 from pdmd.train.memory import advice, gpu_dry_run, machine, sizes
 from pdmd.train.memory.passes import validation_passes

@@ -10,7 +10,7 @@ import pdmd
 from pdmd.domains.pans_world import grammar, reader, teacher, world
 from pdmd.sample import load_model
 from pdmd.teachers.sources.built_in import SHIPPED
-from pdmd.teachers.sources.model_source import find_model
+from pdmd.teachers.sources.find import find_model
 
 SHORT = ("--set", "generator_steps=4", "--set", "batch=4", "--set", "checkpoint_every=1", "--set", "ema=0")
 TRUE_SPEED = (1 - world.STILL_SHARE) * world.TOP_SPEED / 2

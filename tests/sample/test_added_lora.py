@@ -15,7 +15,7 @@ from pdmd.export.formats import export
 from pdmd.sample import load_model, load_source, noise
 from pdmd.sample.resolve import resolve
 from pdmd.teachers import Compute, load_teacher
-from pdmd.teachers.sources.model_source import find_model
+from pdmd.teachers.sources.find import find_model
 from pdmd.train.students.training_teacher import training_teacher
 from tests.support import tiny_pipelines
 from tests.support.foreign_models import write_lora, write_settings

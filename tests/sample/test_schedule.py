@@ -22,7 +22,7 @@ from pdmd.benchmark.suites import MOTION, load_prompts
 from pdmd.errors import UserError
 from pdmd.media import write_png
 from pdmd.sample import load_model, load_source
-from pdmd.teachers.sources.model_source import find_model
+from pdmd.teachers.sources.find import find_model
 from tests.support import stock_pipelines
 from tests.support.foreign_models import DMD2, write_settings
 

@@ -23,7 +23,7 @@ from torch import Tensor
 from pdmd.__main__ import main
 from pdmd.sample import Sampler, Student, load_model, load_source
 from pdmd.teachers.families.stock.noise_levels import SCHEDULERS
-from pdmd.teachers.sources.model_source import find_model
+from pdmd.teachers.sources.find import find_model
 from pdmd.train.students.training_teacher import training_teacher
 from tests.support.stock_pipelines import PROMPTS, picture
 

@@ -149,7 +149,7 @@ def test_a_student_keeps_a_teacher_whose_recorded_checksum_covers_two_sets(tiny,
     model = shutil.copytree(tiny("wan2.1"), tmp_path / "model")
     file_beside_shards(model)
     with monkeypatch.context() as unchecked:
-        unchecked.setattr("pdmd.teachers.sources.model_source.check_weights", lambda *arguments: None)
+        unchecked.setattr("pdmd.teachers.sources.find.check_weights", lambda *arguments: None)
         student = write_student(model, 2, tmp_path / "student")
     assert cli("sample", student, "--prompt=a red circle") == 0
 

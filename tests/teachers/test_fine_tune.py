@@ -19,7 +19,7 @@ from pdmd.sample import load_model, noise
 from pdmd.teachers import Lora
 from pdmd.teachers.adapters.fine_tune import merge_file
 from pdmd.teachers.load import load_teacher, save_student
-from pdmd.teachers.sources.model_source import find_model
+from pdmd.teachers.sources.find import find_model
 from pdmd.teachers.sources.public_students import needs_few_steps
 from pdmd.train.loop import train
 from pdmd.train.preparation import prepare

@@ -23,7 +23,7 @@ from pdmd.sample import load_model
 from pdmd.teachers import Lora
 from pdmd.teachers.load import load_teacher, save_student
 from pdmd.teachers.sources.download import small_files
-from pdmd.teachers.sources.model_source import find_model
+from pdmd.teachers.sources.find import find_model
 from pdmd.train.memory.sizes import find_size
 from tests.support import stock_pipelines, tiny_pipelines
 from tests.support.hub import CUT, GATE, Hub, close_session, serving
@@ -135,9 +135,7 @@ def test_a_new_process_finds_a_model(hub, tmp_path) -> None:
     """huggingface_hub imports its parts lazily, and the other tests have imported them all."""
     commit = hub.publish(MODEL, unet(tmp_path / "files"))
     hub.mirror, hub.faults = True, {"/api/": 404}
-    program = (
-        f"from pdmd.teachers.sources.model_source import find_model; print(find_model({MODEL!r}).downloaded().pin)"
-    )
+    program = f"from pdmd.teachers.sources.find import find_model; print(find_model({MODEL!r}).downloaded().pin)"
     env = os.environ | {"HF_ENDPOINT": constants.ENDPOINT, "HF_HUB_OFFLINE": "0", "HF_HUB_CACHE": str(tmp_path / "new")}
     env |= {"HF_HUB_DISABLE_IMPLICIT_TOKEN": "1", "HF_HUB_DISABLE_TELEMETRY": "1"}
     done = subprocess.run([sys.executable, "-c", program], env=env, capture_output=True, text=True)

@@ -9,7 +9,7 @@ from huggingface_hub import constants
 
 from pdmd.errors import UserError
 from pdmd.sample.resolve import resolve
-from pdmd.teachers.sources.model_source import find_model
+from pdmd.teachers.sources.find import find_model
 from tests.support.random_students import write_student
 
 COMMIT = "c" * 40

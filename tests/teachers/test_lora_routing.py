@@ -11,8 +11,8 @@ from pdmd.errors import UserError
 from pdmd.sample import load_model
 from pdmd.teachers import load_teacher
 from pdmd.teachers.adapters.lora_routing import as_sampling_options, is_half_of_pair, report_routing
+from pdmd.teachers.sources.find import find_model
 from pdmd.teachers.sources.lora_files import Loras
-from pdmd.teachers.sources.model_source import find_model
 from tests.support.foreign_models import write_lora
 from tests.support.random_students import write_student
 from tests.support.short_settings import TINY_OPTIONS

@@ -7,7 +7,7 @@ import pytest
 from pdmd.errors import UserError
 from pdmd.sample import load_model
 from pdmd.teachers import load_teacher
-from pdmd.teachers.sources.model_source import find_model
+from pdmd.teachers.sources.find import find_model
 from pdmd.teachers.sources.name_checks import check_name
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder
 

@@ -15,7 +15,7 @@ from pdmd.teachers.families import pipeline as pipeline_family
 from pdmd.teachers.families.flux2_klein import Flux2Klein
 from pdmd.teachers.input_images import aspect_ratio, shape_warning
 from pdmd.teachers.load import load_teacher
-from pdmd.teachers.sources.model_source import find_model
+from pdmd.teachers.sources.find import find_model
 from pdmd.teachers.sources.published import PUBLISHED, SHIFT_480P, SHIFT_720P, shift_for_size
 from pdmd.train.data.batches import Batches
 from pdmd.train.data.prompt_images import Cropped

@@ -5,7 +5,7 @@ import shutil
 
 import pytest
 
-from pdmd.teachers.sources.model_source import find_model, find_planned
+from pdmd.teachers.sources.find import find_model, find_planned
 from pdmd.teachers.sources.published import HUB_IDS
 from tests.support.hub import serving
 from tests.support.short_settings import TINY_OPTIONS

@@ -10,7 +10,7 @@ from safetensors.torch import save_file
 from pdmd.config import make_config
 from pdmd.sample import load_model
 from pdmd.teachers.adapters.student_header import by_transformer
-from pdmd.teachers.sources.model_source import find_model
+from pdmd.teachers.sources.find import find_model
 from pdmd.train.preparation import prepare
 from tests.support import tiny_pipelines
 from tests.support.short_settings import TINY, TINY_OPTIONS

@@ -9,7 +9,7 @@ from pdmd.io.files import identity_without_path
 from pdmd.media import write_png
 from pdmd.teachers.load import load_teacher
 from pdmd.teachers.sources import ti2v
-from pdmd.teachers.sources.model_source import find_model
+from pdmd.teachers.sources.find import find_model
 from tests.support import tiny_pipelines
 from tests.support.hub import serving
 

@@ -10,7 +10,7 @@ from pdmd.config import make_config
 from pdmd.sample import load_source
 from pdmd.teachers.load import load_teacher
 from pdmd.teachers.load_pipeline import planned_teacher
-from pdmd.teachers.sources.model_source import find_planned
+from pdmd.teachers.sources.find import find_planned
 from pdmd.train.preparation import prepare
 from tests.support import tiny_pipelines
 from tests.support.short_settings import TINY

@@ -26,7 +26,7 @@ from pdmd.media import LOSSLESS
 from pdmd.run import Run
 from pdmd.sample import Student, load_model, noise
 from pdmd.teachers.load import load_teacher
-from pdmd.teachers.sources.model_source import of_module
+from pdmd.teachers.sources.find import of_module
 from tests.support import own_modules
 from tests.support.own_modules import CLASSES, SHAPE, Net, images, labels_of, seeded
 from tests.support.simulation.card import card

@@ -17,7 +17,7 @@ from pdmd.io.checksums import sha256
 from pdmd.run import Run
 from pdmd.sample.load import load_source
 from pdmd.teachers import load_teacher
-from pdmd.teachers.sources.model_source import find_model
+from pdmd.teachers.sources.find import find_model
 from pdmd.teachers.sources.recorded_loras import RecordedLoras
 from pdmd.train.students.training_teacher import training_teacher, with_loras_of_start
 from pdmd.upgrade.identities import earlier_identities

@@ -10,7 +10,7 @@ import torch
 from pdmd.config import make_config
 from pdmd.media import write_png
 from pdmd.sample import load_model
-from pdmd.teachers.sources.model_source import find_planned
+from pdmd.teachers.sources.find import find_planned
 from pdmd.train.data.prompt_images import Cropped
 from pdmd.train.data.sizes import Bucket, size_index_of_step
 from pdmd.train.memory import estimate

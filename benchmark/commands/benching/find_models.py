@@ -74,9 +74,7 @@ def _find_model(
     from pdmd.train.students.trained import find_trained
 
     if options.dry_run:
-        from .dry_run.planned import find_without_weights  # loads torch
-
-        return find_without_weights(name, moved_teacher)
+        return find_trained(name, moved=moved_teacher, dry_run=True)
     if own_teacher and name == own_teacher.name and FUNCTION_NAME.fullmatch(name):
         return own_teacher  # the model to measure is the teacher itself
     try:

@@ -12,7 +12,8 @@ from typing import TYPE_CHECKING, Any
 
 from pdmd.errors import visible, warn
 from pdmd.flow_model import FlowModel
-from pdmd.teachers.sources.model_source import ModelSource, find_model, find_module, find_planned
+from pdmd.teachers.sources.find import find_model, find_module, find_planned
+from pdmd.teachers.sources.model_source import ModelSource
 
 if TYPE_CHECKING:
     from pdmd.config import Choice, Overrides

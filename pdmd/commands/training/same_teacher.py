@@ -18,7 +18,8 @@ from typing import TYPE_CHECKING
 from pdmd.commands.training.request import Job, warn_on_rank_0
 from pdmd.errors import UserError
 from pdmd.teachers import check_device
-from pdmd.teachers.sources.model_source import ModelSource, find_model, find_teacher
+from pdmd.teachers.sources.find import find_model, find_teacher
+from pdmd.teachers.sources.model_source import ModelSource
 
 if TYPE_CHECKING:
     from pdmd.config import Config

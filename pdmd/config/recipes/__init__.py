@@ -20,7 +20,8 @@ from pdmd.config.recipes.module import FOR_SCALARS, has_scalars, module_defaults
 from pdmd.errors import UserError, check_known, first_line, nearest
 from pdmd.io.files import parse_toml, read_content, with_home
 from pdmd.teachers import EMBEDDED
-from pdmd.teachers.sources.model_source import ModelSource, find_planned
+from pdmd.teachers.sources.find import find_planned
+from pdmd.teachers.sources.model_source import ModelSource
 
 FOLDER = Path(__file__).parent
 DEFAULT_METHOD = "phased"

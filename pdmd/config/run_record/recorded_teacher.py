@@ -23,8 +23,9 @@ from pdmd.io.files import identity_without_path
 from pdmd.io.network import hub
 from pdmd.io.records import differences
 from pdmd.teachers import EMBEDDED, PIPELINE
+from pdmd.teachers.sources.find import find_model
 from pdmd.teachers.sources.model_files import PIN
-from pdmd.teachers.sources.model_source import ModelSource, find_model
+from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.moved_files import EARLIER_PLACES
 from pdmd.teachers.sources.recorded_loras import RecordedLoras
 from pdmd.upgrade.defaults import stock_defaults

@@ -32,9 +32,10 @@ from pdmd.io.network.hub import HUB_ID
 from pdmd.io.strict import check, read
 from pdmd.plan import METHODS
 from pdmd.teachers import EMBEDDED, MODULE
+from pdmd.teachers.sources.find import find_model
 from pdmd.teachers.sources.lora_files import is_on_disk, lora_paths
 from pdmd.teachers.sources.model_files import PIN, SettingChange, StudentFile, pin_record
-from pdmd.teachers.sources.model_source import ModelSource, find_model
+from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.moved_files import earlier_places, path_from_here
 from pdmd.upgrade.defaults import guidance_defaults
 from pdmd.upgrade.runs import VERSION, WARM_START_LR_WIDTH, upgraded_run

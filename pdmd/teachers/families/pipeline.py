@@ -41,10 +41,11 @@ from pdmd.teachers.runtime.embeddings import Embeddings, Rows, Text, on_cpu
 from pdmd.teachers.runtime.lora import FineTune, change_encoder, changes_sha256
 from pdmd.teachers.runtime.runner import Runner, offloaded, place
 from pdmd.teachers.sources.built_in import SHIPPED
+from pdmd.teachers.sources.find import find_planned
 from pdmd.teachers.sources.kinds import length_argument
 from pdmd.teachers.sources.licence import UNKNOWN, Licence, licence_in
 from pdmd.teachers.sources.model_files import Settings, StudentFile
-from pdmd.teachers.sources.model_source import ModelSource, find_planned
+from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder
 from pdmd.teachers.sources.published import shift_for_size, with_overrides
 

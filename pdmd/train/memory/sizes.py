@@ -29,7 +29,8 @@ from pdmd.io.libraries.differences import dtype_option
 from pdmd.io.network.hub import HubError
 from pdmd.teachers.interface import DTYPES, TokenLimit
 from pdmd.teachers.runtime.embeddings import model_class
-from pdmd.teachers.sources.model_source import ModelSource, find_planned
+from pdmd.teachers.sources.find import find_planned
+from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.published import Blueprint, build_part
 from pdmd.train.data.sizes import size_settings, size_shares
 

@@ -28,8 +28,9 @@ from pdmd.teachers.frame_rate import frame_rate_warning
 from pdmd.teachers.load import check_sampling_keys
 from pdmd.teachers.optional_inputs import empty_inputs_note
 from pdmd.teachers.sources.download import check_own_files
+from pdmd.teachers.sources.find import find_model
 from pdmd.teachers.sources.lora_files import Loras, lora_paths
-from pdmd.teachers.sources.model_source import ModelSource, find_model
+from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.name_checks import check_name
 from pdmd.teachers.sources.run_layout import names_checkpoint
 from pdmd.train.data.batches import frame_counts, teachers_at_sizes

@@ -32,14 +32,9 @@ from pdmd.plan import WARM_START
 from pdmd.regression import warm_start_plan
 from pdmd.teachers import Teacher
 from pdmd.teachers.load import save_student
-from pdmd.teachers.sources.model_source import (
-    ModelSource,
-    MovedTeacher,
-    find_model,
-    find_module,
-    find_teacher,
-    needs_module,
-)
+from pdmd.teachers.sources.find import find_model, find_module, find_teacher, needs_module, with_teacher_at
+from pdmd.teachers.sources.model_files import LoraFiles, StudentFile
+from pdmd.teachers.sources.model_source import ModelSource, MovedTeacher
 from pdmd.teachers.sources.run_layout import STUDENT, run_of_checkpoint
 from pdmd.train.networks import first_experts
 from pdmd.train.saved_state import checkpoints
@@ -64,7 +59,30 @@ def student_of(
     _write_student(checkpoint, folder, device, warn, module, moved)
     gc.collect()  # pipelines have reference cycles, and the teacher is about to be loaded again
     student = find_model(str(folder), module=module)
-    return replace(student, name=str(checkpoint), checkpoint=checkpoint, moved_teacher=moved)
+    return with_teacher_at(replace(student, name=str(checkpoint), checkpoint=checkpoint), moved)
+
+
+def planned_student_of(path: Path, warn: Log, moved: MovedTeacher | None = None) -> ModelSource:
+    """Return the student in the checkpoint at `path` for a dry run, from the settings of its run alone.
+
+    The student is described as the run's teacher with a LoRA that has no files, and with the student's steps. Sampling
+    that model takes the same work as sampling the real student.
+    """
+    checkpoint = checkpoints.find_checkpoint(path, warn)
+    config, content = read_config(run_of_checkpoint(checkpoint))
+    if trains_module(content):
+        raise needs_module(checkpoint)
+    plan, recorded = config.plan(), recorded_teacher(content)
+    teacher = find_teacher(config.teacher, recorded, checkpoint, moved)
+    return replace(
+        teacher.without_alias.without_options(),
+        name=str(checkpoint),
+        spec=str(checkpoint),
+        student=StudentFile(list(plan.grid), list(plan.experts), recorded, LoraFiles(config.teacher, files=[], on=[])),
+        find_base=lambda: teacher,
+        checkpoint=checkpoint,
+        snapshot=None,
+    )
 
 
 def _write_student(

@@ -11,15 +11,15 @@ moved since training. A student records the checksum of its teacher's weights, b
 A ModelSource says where a model is and how to load it. Its field `student` is set if pdmd has trained the model.
 """
 
-from collections.abc import Callable, Iterable, Sequence
-from dataclasses import replace
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 from pdmd.errors import UserError, warn
 from pdmd.flow_model import FlowModel
 from pdmd.io.modes import ordinary_modes
 from pdmd.teachers import PIPELINE, UNCONDITIONAL
-from pdmd.teachers.sources.model_source import ModelSource, MovedTeacher, find_model, find_module, find_sampled
+from pdmd.teachers.sources.find import find_model, find_module, find_sampled, with_teacher_at
+from pdmd.teachers.sources.model_source import ModelSource, MovedTeacher
 from pdmd.teachers.sources.run_layout import CHECKPOINTS, check_is_finished, names_checkpoint
 from pdmd.upgrade.identities import identities_of
 
@@ -28,9 +28,9 @@ from pdmd.upgrade.identities import identities_of
 def find_trained(
     name: str,
     device: str = "cpu",
-    find: Callable[[str], ModelSource] = find_sampled,
     module: FlowModel | None = None,
     moved: MovedTeacher | None = None,
+    dry_run: bool = False,
 ) -> ModelSource:
     """Return the model that a name means. Raises UserError if there is no such model.
 
@@ -39,17 +39,20 @@ def find_trained(
     Args:
         name: The name as the user gave it.
         device: Where the run's teacher is loaded for a moment, to extract the student from a checkpoint.
-        find: Resolves a name that is no checkpoint, unless `module` is given.
         module: The student's teacher, which must be given if it is the user's own module.
         moved: The teacher's new place, if it has moved since training.
+        dry_run: Whether the model will never be loaded. A checkpoint's student is then not extracted, and a published
+            model needs no download.
     """
     check_is_finished(name)
     if not names_checkpoint(name):
-        source = find_model(name, module=module) if module else find(name)
-        return replace(source, moved_teacher=moved) if moved else source
+        source = find_model(name, module=module) if module else find_sampled(name, dry_run)
+        return with_teacher_at(source, moved)
     from pdmd.io.console.progress import announce
-    from pdmd.train.students.checkpoint_student import student_of
+    from pdmd.train.students.checkpoint_student import planned_student_of, student_of
 
+    if dry_run:
+        return planned_student_of(Path(name), warn, moved)
     announce(f"reading {name}")
     return student_of(Path(name), device, warn, module, moved)
 

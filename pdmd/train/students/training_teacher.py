@@ -19,9 +19,10 @@ from pdmd.errors import UserError
 from pdmd.io.checksums import sha256
 from pdmd.io.network.hub import HUB_ID
 from pdmd.teachers import EMBEDDED, PIPELINE, Guidance, Teacher
+from pdmd.teachers.sources.find import find_planned, find_teacher, of_module, place_of_base
 from pdmd.teachers.sources.lora_files import Strength
 from pdmd.teachers.sources.model_files import STUDENT_FILE, StudentFile, recorded_overrides
-from pdmd.teachers.sources.model_source import ModelSource, find_planned, find_teacher, of_module
+from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.recorded_loras import RecordedLoras
 from pdmd.teachers.sources.run_layout import names_checkpoint, run_of_checkpoint
 from pdmd.teachers.sources.sampling import EULER, Origin, stated_by
@@ -130,7 +131,7 @@ def _name_of_teacher(source: ModelSource, student: StudentFile) -> str:
     from pdmd.teachers.students.model_card import stated_name  # loads diffusers
 
     if student.lora:
-        return source.place_of_base
+        return place_of_base(source)
     name = stated_name(student.teacher)
     if name in EMBEDDED or HUB_ID.fullmatch(name):
         return name

@@ -8,7 +8,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from pdmd.benchmark.commands.benching.dry_run.planned import find_without_weights, plan_model
+from pdmd.benchmark.commands.benching.dry_run.planned import plan_model
 from pdmd.benchmark.generating.generation import Generation
 from pdmd.benchmark.results import schema
 from pdmd.benchmark.run import Request, run_suite
@@ -21,6 +21,7 @@ from pdmd.io.prompt_files.prompt_set import first_frames_record
 from pdmd.media import read_video, write_png
 from pdmd.sprites import grammar, reader, world
 from pdmd.teachers import compute_in
+from pdmd.teachers.sources.find import find_sampled
 
 SUITE = get_suite(FIRST_FRAMES)
 
@@ -183,7 +184,7 @@ def test_the_printed_command_makes_the_frames_that_the_run_needs(renderer, make_
 def test_a_dry_run_reads_whether_a_function_takes_a_first_frame(tmp_path, code: str, is_refused: bool) -> None:
     """It does not run the file, and refuses only what the file's text rules out."""
     (tmp_path / "mine.py").write_text(f"raise SystemExit('it loads weights')\n{code}\nmake.domain = 'sprites'\n")
-    model = plan_model(find_without_weights(f"{tmp_path}/mine.py:make"), compute_in("cpu", None))
+    model = plan_model(find_sampled(f"{tmp_path}/mine.py:make"), compute_in("cpu", None))
     with pytest.raises(UserError, match="takes no first frame") if is_refused else nullcontext():
         check_model(SUITE, model, None, None, None)
 
@@ -201,7 +202,7 @@ def test_a_dry_run_reads_whether_a_function_takes_a_first_frame(tmp_path, code: 
 def test_a_dry_run_allows_for_a_wrapper_that_supplies_the_image(tmp_path, before: str, after: str) -> None:
     """The function that has the name in the end may take only a prompt and a seed."""
     (tmp_path / "mine.py").write_text(f"{before}\ndef make(prompt, seed, image): ...\n{after}\n")
-    model = plan_model(find_without_weights(f"{tmp_path}/mine.py:make"), compute_in("cpu", None))
+    model = plan_model(find_sampled(f"{tmp_path}/mine.py:make"), compute_in("cpu", None))
     check_model(get_suite("motion"), model, None, None, None)
 
 

@@ -33,7 +33,7 @@ from pdmd.sample.foreign.pipeline_model import PipelineModel
 from pdmd.sample.samplers import student_settings
 from pdmd.teachers import Compute, Lora
 from pdmd.teachers.families.pipeline import LONGEST_PROMPT, PipelineTeacher
-from pdmd.teachers.sources.model_source import find_planned
+from pdmd.teachers.sources.find import find_planned
 from pdmd.teachers.sources.published import PUBLISHED, QWEN25_VL_7B
 from pdmd.teachers.sources.sampling import SamplingSettings
 from pdmd.train.memory.sizes import build_encoder

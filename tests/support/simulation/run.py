@@ -20,7 +20,7 @@ from pdmd.draw import Batch
 from pdmd.plan import Phase
 from pdmd.teachers.interface import Prompts
 from pdmd.teachers.sources.built_in import SHIPPED
-from pdmd.teachers.sources.model_source import find_planned
+from pdmd.teachers.sources.find import find_planned
 from pdmd.teachers.sources.published import Blueprint
 from pdmd.train.data.batches import Batches
 from pdmd.train.data.sizes import Bucket

@@ -14,7 +14,7 @@ from pdmd.export.formats import export
 from pdmd.sample import load_model
 from pdmd.teachers.load import load_teacher
 from pdmd.teachers.sources import single_file
-from pdmd.teachers.sources.model_source import find_model
+from pdmd.teachers.sources.find import find_model
 from pdmd.teachers.sources.quantised import scaled
 from tests.support.random_students import student_of
 from tests.support.round_trip import card_code, difference, run_card

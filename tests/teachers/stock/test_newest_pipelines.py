@@ -12,7 +12,7 @@ import torch
 from pdmd.sample import load_model, load_source
 from pdmd.teachers.load import load_teacher
 from pdmd.teachers.runtime.embeddings import empty_encoder
-from pdmd.teachers.sources.model_source import find_model
+from pdmd.teachers.sources.find import find_model
 from pdmd.train.students.training_teacher import training_teacher
 from tests.support import stock_pipelines
 from tests.support.further_pipelines import BUILDERS

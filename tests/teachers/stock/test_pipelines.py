@@ -8,7 +8,7 @@ from pdmd.config import make_config
 from pdmd.config.recipes import recipe_of
 from pdmd.sample import Guided, load_model
 from pdmd.teachers.load import load_teacher
-from pdmd.teachers.sources.model_source import find_model
+from pdmd.teachers.sources.find import find_model
 from pdmd.teachers.students import other_programs
 from tests.support.round_trip import card_code, difference, pdmd, round_trip, run_card, train, watched
 from tests.support.stock_pipelines import BUILDERS, PROMPTS, picture

@@ -12,8 +12,8 @@ from pdmd.config.run_record.recorded_teacher import teacher_as_begun
 from pdmd.errors import UserError
 from pdmd.sample import Guided
 from pdmd.teachers.load import load_teacher
+from pdmd.teachers.sources.find import find_model
 from pdmd.teachers.sources.model_files import Settings
-from pdmd.teachers.sources.model_source import find_model
 from pdmd.teachers.sources.published import WAN_NEGATIVE
 from pdmd.upgrade.identities import earlier_identities
 from tests.support import tiny_pipelines

@@ -6,7 +6,7 @@ import pytest
 
 from pdmd.sample import load_model
 from pdmd.teachers.frame_rate import frame_rate_warning
-from pdmd.teachers.sources.model_source import find_model, find_planned
+from pdmd.teachers.sources.find import find_model, find_planned
 from tests.support import stock_pipelines
 
 SHORT = [f"--set={s}" for s in "generator_steps=1 batch=1 accumulate=1 steps=1 probe_every=0 prompt_count=1".split()]

@@ -1,11 +1,7 @@
-"""Finds and describes models for `pdmd bench --dry-run`, without loading or downloading their weights.
+"""Describes models for `pdmd bench --dry-run`, without loading or downloading their weights.
 
-A real run finds a model's source by its name, and then loads it. A dry run takes two other steps:
-
-1. `find_without_weights` returns the source. pdmd knows the architectures of some published models, so these need no
-   download at all. Their sources have that architecture in `planned`, and no files.
-2. `plan_model` reads a PlannedModel from the source's configuration files. It has what the cost depends on, such as
-   the size of a sample and the NFE.
+`plan_model` reads a PlannedModel from a source's configuration files. It has what the cost depends on, such as the size
+of a sample and the NFE.
 
 A model's identity is the dict of its weights' checksums and its settings, by which existing samples are recognised. A
 PlannedModel predicts as much of it as it can. In an identity, the kind "teacher" just means any model but a student.
@@ -17,13 +13,10 @@ EULER), or pdmd calls the pipeline unchanged.
 import ast
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
-from pathlib import Path
 from typing import Any
 
-from pdmd.config.run_record.run_config import read_config, recorded_teacher, trains_module
-from pdmd.errors import OptionError, UserError, explained, warn, warn_once
+from pdmd.errors import OptionError, UserError, explained, warn_once
 from pdmd.io.network import hub
-from pdmd.io.user_code.function_name import FUNCTION_NAME
 from pdmd.sample.foreign.fastwan import FastWanPipeline, FastWanScheduler
 from pdmd.sample.foreign.function_model import DEFAULT_FPS
 from pdmd.sample.foreign.noise import noise_order
@@ -37,70 +30,15 @@ from pdmd.teachers.frame_rate import frame_rate_warning
 from pdmd.teachers.interface import AS_PIPELINE
 from pdmd.teachers.load_pipeline import planned_teacher
 from pdmd.teachers.sources.kinds import TAKES_IMAGE
-from pdmd.teachers.sources.model_files import LoraFiles, Settings, StudentFile
-from pdmd.teachers.sources.model_source import (
-    FUNCTION,
-    SIZE_KEYS,
-    ModelSource,
-    MovedTeacher,
-    find_model,
-    find_planned,
-    find_sampled,
-    find_teacher,
-    needs_module,
-)
-from pdmd.teachers.sources.name_checks import full_name
-from pdmd.teachers.sources.run_layout import check_is_finished, names_checkpoint, run_of_checkpoint
+from pdmd.teachers.sources.model_files import Settings
+from pdmd.teachers.sources.model_source import FUNCTION, SIZE_KEYS, ModelSource
 from pdmd.teachers.sources.sampling import EULER, LEVELS, SamplingSettings
 from pdmd.train.memory.sampling import network_calls
 from pdmd.train.memory.sizes import Size, size_of
-from pdmd.train.saved_state import checkpoints
 
 from ....running.first_frames import UNKNOWN_PARAMETERS
 from ....suites import PREDICTOR_CORRECTOR, UNGUIDED
 from ..undistilled import plan_rows
-
-# --- 1. Finding a model's source
-
-
-def find_without_weights(name: str, moved: MovedTeacher | None = None) -> ModelSource:
-    """Return the source of a model, a checkpoint or FILE.py:FUNCTION. A real run calls `find_trained` instead, since
-    this source is not meant to be loaded. `moved` is the new place of a student's teacher, from --teacher.
-
-    Raises UserError if there is no such model.
-    """
-    check_is_finished(name)
-    if names_checkpoint(name):
-        return _checkpoint_source(checkpoints.find_checkpoint(Path(name), warn), moved)
-    if FUNCTION_NAME.fullmatch(name):
-        return find_sampled(name)
-    source = find_planned(name)
-    model = source.without_alias
-    # If a published model is on this machine after all, its real files are used.
-    has_files = model.planned and (Path(model.name).exists() or hub.in_cache(full_name(model.name)))
-    return replace(find_model(name) if has_files else source, moved_teacher=moved)
-
-
-def _checkpoint_source(checkpoint: Path, moved: MovedTeacher | None) -> ModelSource:
-    """Return a source for the student in a checkpoint, from the settings of its run alone.
-
-    The student is described as the run's teacher with a LoRA that has no files, and with the student's steps. Sampling
-    that model takes the same work as sampling the real student.
-    """
-    config, content = read_config(run_of_checkpoint(checkpoint))
-    if trains_module(content):  # the teacher was the user's own Python module, which a checkpoint does not store
-        raise needs_module(checkpoint)
-    plan = config.plan()
-    teacher = recorded_teacher(content)
-    adapters = LoraFiles(config.teacher, files=[], on=[])
-    student = StudentFile(list(plan.grid), list(plan.experts), teacher, adapters)
-    # Start from the teacher's source without its sampling options and its commit on the hub, and make it the student's.
-    source = find_teacher(config.teacher, teacher, checkpoint, moved)
-    source = replace(source.without_alias.without_options(), snapshot=None, moved_teacher=moved)
-    return replace(source, name=str(checkpoint), spec=str(checkpoint), student=student, checkpoint=checkpoint)
-
-
-# --- 2. Describing the model
 
 
 @dataclass
