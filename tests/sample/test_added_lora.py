@@ -118,7 +118,7 @@ def test_a_student_of_an_earlier_release_asks_its_teacher_about_pairs(tmp_path, 
 def test_pairs_must_be_complete(tiny, tmp_path) -> None:
     student = write_student(tiny("wan2.2"), 2, tmp_path / "student")
     with pytest.raises(UserError, match="half of a pair"):
-        load_model(student, lora=write_style(tiny("wan2.2"), tmp_path / "dance_HIGH.safetensors"))
+        load_model(student, lora=write_style(tiny("wan2.2"), tmp_path / "dance_HIGH_noise.safetensors"))
     with pytest.raises(UserError, match="two transformers and got 3 LoRA files"):
         load_model(student, lora=[write_style(tiny("wan2.2"), tmp_path / "style.safetensors")] * 3)
 

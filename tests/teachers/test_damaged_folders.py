@@ -1,6 +1,7 @@
 """A model's folder is checked once, where its name is resolved, so every command gives the same answer about it."""
 
 import json
+import os
 import shutil
 from collections.abc import Callable
 from pathlib import Path
@@ -12,7 +13,9 @@ import torch
 import transformers
 from safetensors.torch import load_file, save_file
 
+from pdmd.errors import UserError
 from pdmd.sample import load_model
+from pdmd.teachers.sources.find import find_model
 from tests.support.foreign_models import write_lora
 from tests.support.random_students import write_student
 from tests.support.short_settings import TINY_OPTIONS
@@ -57,6 +60,41 @@ def file_with_another_name(model: Path) -> None:
     save_file(fine_tuned(model / WEIGHTS), model / "transformer/step-2000.safetensors")
 
 
+def learned_token_in(file: str, save: Callable[..., None]) -> Callable[[Path], None]:
+    """A second set of the text encoder's weights, in which only the last token's embedding differs."""
+
+    def damage(model: Path) -> None:
+        weights = {name: x.clone() for name, x in load_file(model / "text_encoder/model.safetensors").items()}
+        embeddings = next(x for name, x in weights.items() if "shared" in name or "embed_tokens" in name)
+        embeddings[-1] = embeddings[0]
+        save(weights, model / "text_encoder" / file)
+
+    return damage
+
+
+def cut_short(file: str, share: float) -> Callable[[Path], None]:
+    return lambda model: os.truncate(model / file, int(share * (model / file).stat().st_size))
+
+
+def shard_cut_short(model: Path) -> None:
+    into_shards(model)
+    cut_short(str(max((model / "transformer").glob("*.safetensors"))), 0.99)(model)
+
+
+def pickle_cut_short(model: Path) -> None:
+    torch.save(load_file(model / WEIGHTS), model / "transformer/diffusion_pytorch_model.bin")
+    (model / WEIGHTS).unlink()
+    cut_short("transformer/diffusion_pytorch_model.bin", 0.5)(model)
+
+
+def added_tokens(model: Path) -> None:
+    """Add tokens up to the first that has no embedding."""
+    tokenizer = transformers.AutoTokenizer.from_pretrained(model / "tokenizer")
+    embeddings = transformers.AutoConfig.from_pretrained(model / "text_encoder").vocab_size
+    tokenizer.add_tokens([f"sks{number}" for number in range(len(tokenizer), embeddings + 1)])
+    tokenizer.save_pretrained(model / "tokenizer")
+
+
 def shards_of_bin(model: Path) -> None:
     into_shards(model, safe_serialization=False)
 
@@ -95,13 +133,21 @@ def with_index(**keys: object) -> Callable[[Path], None]:
     return lambda model: change_json(model / INDEX, **keys)
 
 
-TWO_SETS, NO_WORDS = "two different sets of weights", "tokenizer has no vocabulary"
+TWO_SETS, NO_WORDS, CUT_SHORT = "two different sets of weights", "tokenizer has no vocabulary", "is cut short"
 #: A tiny model, what happens to its folder, and the cause that every command names.
 FAULTS = {
     "a file beside shards": ("wan2.1", file_beside_shards, TWO_SETS),
     "a pickle beside safetensors": ("wan2.1", pickle_beside_safetensors, TWO_SETS),
     "fp16 beside plain weights": ("wan2.1", fp16_beside_plain_weights, TWO_SETS),
     "a file with another name": ("wan2.1", file_with_another_name, TWO_SETS),
+    "a learned token in a pickle": ("wan2.1", learned_token_in("pytorch_model.bin", torch.save), TWO_SETS),
+    "a learned token in a variant": ("z-image", learned_token_in("model.fp16.safetensors", save_file), TWO_SETS),
+    "half of a file": ("wan2.1", cut_short(WEIGHTS, 0.5), CUT_SHORT),
+    "an empty file": ("wan2.1", cut_short("text_encoder/model.safetensors", 0), CUT_SHORT),
+    "most of a shard": ("wan2.1", shard_cut_short, CUT_SHORT),
+    "half of a pickle": ("wan2.1", pickle_cut_short, CUT_SHORT),
+    "a token that T5 lacks": ("wan2.1", added_tokens, "embeddings; save the resized text_encoder"),
+    "a token that Qwen lacks": ("z-image", added_tokens, "embeddings; save the resized text_encoder"),
     "shards of .bin": ("wan2.1", shards_of_bin, "shards of .bin"),
     "adapter layers": ("wan2.1", adapter_layers, "layers of a LoRA adapter"),
     "an adapter beside the weights": ("wan2.1", adapter_beside_weights, "has a LoRA adapter"),
@@ -152,6 +198,16 @@ def test_a_student_keeps_a_teacher_whose_recorded_checksum_covers_two_sets(tiny,
         unchecked.setattr("pdmd.teachers.sources.find.check_weights", lambda *arguments: None)
         student = write_student(model, 2, tmp_path / "student")
     assert cli("sample", student, "--prompt=a red circle") == 0
+
+
+@pytest.mark.integration
+def test_two_equal_sets_are_compared_again_after_a_change(tiny, tmp_path) -> None:
+    model = shutil.copytree(tiny("wan2.1"), tmp_path / "model")
+    torch.save(load_file(model / "text_encoder/model.safetensors"), model / "text_encoder/pytorch_model.bin")
+    find_model(str(model))
+    learned_token_in("pytorch_model.bin", torch.save)(model)
+    with pytest.raises(UserError, match=TWO_SETS):
+        find_model(str(model))
 
 
 def same_weights_in_other_formats(model: Path) -> None:

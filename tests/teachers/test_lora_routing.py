@@ -137,6 +137,7 @@ def route(tiny, tmp_path):
         ("wan22-dance-H-e40", "wan22-dance-L-e35"),
         ("DanceHigh", "DanceLow"),
         ("high_heels_H", "high_heels_L"),
+        ("dance_high", "dance_final_low"),
     ],
 )
 def test_the_names_of_trainers_and_of_downloads_show_the_order(route, capfd, high, low) -> None:
@@ -154,6 +155,7 @@ def test_the_names_of_trainers_and_of_downloads_show_the_order(route, capfd, hig
         ("LowPoly", "HighHeels"),
         ("low_poly", "high_heels_style"),
         ("GlowNoise", "kiln"),
+        ("ink", "sky_high"),
         ("low_vram/ink", "other/anna"),
     ],
 )
@@ -170,13 +172,31 @@ def test_a_single_file_is_half_of_a_pair_only_by_its_own_name(tmp_path) -> None:
         assert is_half_of_pair(str(file)) == is_half
 
 
-@pytest.mark.parametrize("name", ["high_heels_style", "low-poly", "wan22_low_light_v2", "ultra high detail"])
+@pytest.mark.parametrize(
+    "name", ["high_heels_style", "low-poly", "wan22_low_light_v2", "ultra high detail", "sky_high", "lay-low_v2"]
+)
 def test_a_word_for_what_a_lora_shows_names_no_transformer(name) -> None:
     Path(f"{name}.safetensors").touch()
     assert not is_half_of_pair(f"{name}.safetensors")
 
 
-@pytest.mark.parametrize("name", ["dance_HIGH", "dance_low_v2", "dance_high_lora_rank32", "low_fp16", "danceLownoise"])
-def test_a_label_names_a_transformer(name) -> None:
-    Path(f"{name}.safetensors").touch()
-    assert is_half_of_pair(f"{name}.safetensors")
+@pytest.mark.parametrize(
+    ("name", "twin"),
+    [
+        ("dance_HIGH", "dance_LOW"),
+        ("dance_low_v2", "dance_high_v3"),
+        ("dance_high_lora_rank32", "dance_low_lora_rank32"),
+        ("low_fp16", "high_fp16"),
+        ("dance_low/epoch40/adapter_model", "dance_high/epoch35/adapter_model"),
+    ],
+)
+def test_a_label_names_a_transformer_once_its_twin_is_there(name, twin) -> None:
+    for stem, is_half in (name, False), (twin, True):
+        Path(stem).parent.mkdir(parents=True, exist_ok=True)
+        Path(f"{stem}.safetensors").touch()
+        assert is_half_of_pair(f"{name}.safetensors") == is_half
+
+
+def test_a_noise_level_in_a_name_needs_no_twin() -> None:
+    Path("danceLownoise.safetensors").touch()
+    assert is_half_of_pair("danceLownoise.safetensors")

@@ -54,7 +54,8 @@ def teacher_of_run(job: Job, run: Run, config: Config) -> ModelSource:
     identity = recorded_teacher(run.content)
     has_moved = config.teacher != run.config.teacher
     if has_moved:
-        source = find_model(config.teacher, teacher_pin(run.content)).as_recorded(identity)
+        source = find_model(config.teacher, teacher_pin(run.content), sha256=identity.get("sha256"))
+        source = source.as_recorded(identity)
     else:
         source = find_teacher(config.teacher, identity, run.folder, moved=None)
 

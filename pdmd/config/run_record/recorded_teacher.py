@@ -110,7 +110,7 @@ def _has_teacher(place: str, recorded_teacher: Mapping[str, Any]) -> bool:
     if not os.path.exists(place):
         return hub.split(place)[0] == hub.split(str(recorded_teacher.get(PIN, "")))[0]
     with suppress(UserError):  # for example, a scratch disk was cleared of its files but not of its folders
-        model = find_model(place)
+        model = find_model(place, sha256=recorded_teacher.get("sha256"))
         return model.kind != PIPELINE or model.may_have_weights(recorded_teacher.get("sha256"))
     return False
 

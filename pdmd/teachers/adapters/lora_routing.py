@@ -26,7 +26,7 @@ EXPERTS = ("high", "low")
 #: The place between two words in CamelCase.
 CAMEL_CASE = re.compile(r"(?<=[a-z0-9])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])")
 #: "high" or "low" as a label, as in dance_high or dance_low_v2. Before another word, as in high_heels, it describes
-#: what the LoRA shows.
+#: what the LoRA shows. It may do so at the end too, as in sky_high, so a label alone proves nothing.
 LABEL = re.compile(r"(?<![a-z])(high|low)(?![a-z])(?![-_ ]+(?!lora)[a-z]{2,}(?![a-z0-9]))")
 #: The name that a trainer gives a checkpoint within the folder of a LoRA.
 CHECKPOINT_NAME = re.compile(r"(checkpoint|epoch|step)[-_]?\d+")
@@ -111,13 +111,14 @@ def _meant_for(name: str, partner: str | None) -> set[str]:
         return {EXPERTS[TRANSFORMERS.index(header.base_transformer)]}
     path = as_on_hub(Path(name).absolute())
     if partner is None:
-        return _experts_in_own_name(path.parts)
+        return _experts_in_own_name(_naming_part(path))
     partners_path = as_on_hub(Path(partner).absolute())
-    own_folders = [folder.name for folder in reversed(path.parents) if folder not in partners_path.parents]
+    own_folders = [folder for folder in path.parents if folder not in partners_path.parents]
+    named, partners_named = _naming_part(path), _naming_part(partners_path)
     return (
         _experts_in_only_difference(path, partners_path)
-        or _experts_in_own_name([*own_folders, path.name])
-        or _noise_levels_in("/".join(own_folders))
+        or (_experts_in_own_name(named, partners_named) if named in (path, *own_folders) else set())
+        or _noise_levels_in("/".join(folder.name for folder in own_folders))
     )
 
 
@@ -135,17 +136,31 @@ def _experts_in_only_difference(path: Path, partner: Path) -> set[str]:
     return set()
 
 
-def _experts_in_own_name(parts: Sequence[str]) -> set[str]:
-    """Return the words of EXPERTS in the last part of a path that names the LoRA.
+def _naming_part(path: Path) -> Path:
+    """Return the file or the folder that names a LoRA. For dance_low/epoch40/adapter_model, that is dance_low."""
+    for part in path, *path.parents:
+        stem = part.name.removesuffix(".safetensors")
+        if _noise_levels_in(stem) or not (GENERAL_NAME.fullmatch(stem) or CHECKPOINT_NAME.fullmatch(stem)):
+            return part
+    return path
 
-    In dance_low/epoch40/adapter_model.safetensors, that part is dance_low.
+
+def _experts_in_own_name(path: Path, partner: Path | None = None) -> set[str]:
+    """Return the words of EXPERTS in the name of a file or a folder.
+
+    A mere label counts if the `partner` has the other label, or if a twin with the other label lies in the same folder.
     """
-    for part in reversed(parts):
-        stem = part.removesuffix(".safetensors")
-        experts = _noise_levels_in(stem) or set(LABEL.findall(stem.lower()))
-        if experts or not (GENERAL_NAME.fullmatch(stem) or CHECKPOINT_NAME.fullmatch(stem)):
-            return experts
-    return set()
+    if levels := _noise_levels_in(path.name):
+        return levels
+    labels = _labels_in(path)
+    if partner and _labels_in(partner) == set(EXPERTS) - labels:
+        return labels
+    has_twin = any(_experts_in_only_difference(path, other) for other in path.parent.glob("*"))
+    return labels if has_twin else set()
+
+
+def _labels_in(path: Path) -> set[str]:
+    return set(LABEL.findall(path.name.removesuffix(".safetensors").lower()))
 
 
 def _noise_levels_in(text: str) -> set[str]:

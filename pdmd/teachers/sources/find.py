@@ -36,7 +36,7 @@ from pdmd.teachers.sources.built_in import (
     is_built_in,
 )
 from pdmd.teachers.sources.download import small_files
-from pdmd.teachers.sources.folder_checks import check_parts, check_weights
+from pdmd.teachers.sources.folder_checks import check_parts, check_vocabulary_sizes, check_weights, check_whole
 from pdmd.teachers.sources.model_files import (
     PIN,
     SETTINGS_FILE,
@@ -232,17 +232,31 @@ def _built_in_module(name: str) -> ModelSource:
 
 
 def _check_folder(model: ModelSource, recorded_sha256: object) -> None:
-    """Raise UserError if a pipeline's folder is damaged. A built-in teacher is checked by its checksums instead."""
+    """Raise UserError if a model's folder is damaged. A built-in teacher is checked by its checksums instead.
+
+    A model that a run or a student has recorded has served in training, so some faults cannot have done harm.
+    """
     files = model.files
-    if not files.index or model.name in SHIPPED:
+    if model.name in SHIPPED:
         return
-    check_parts(model.name, files)
+    if files.index:
+        check_parts(model.name, files)
+    try:
+        check_whole(model.folder / file for file in model.large_files)
+    except UserError:
+        if model.student and not model.needs_download:
+            check_student(model.folder)  # its error says how to get a student's file back
+        raise
+    if not files.index:
+        return
+    if not (recorded_sha256 or model.student):
+        check_vocabulary_sizes(files)
     try:
         # Of a model on the hub, only the files that pdmd downloads count, whatever else is in the cache.
         check_weights(files, model.large_files if model.snapshot else files.names)
     except UserError:
-        # If a run or a student has recorded these very weights, it is clear which are meant. Its checksum may even
-        # cover both of two sets, so that removing one would cost it its teacher.
+        # If these very weights are recorded, it is clear which are meant. The checksum may even cover both of two
+        # sets, so that removing one would cost a student its teacher.
         if not (recorded_sha256 and files.sha256 == recorded_sha256):
             raise
 

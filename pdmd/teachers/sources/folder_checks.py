@@ -6,20 +6,22 @@ network. A "part" is a component that model_index.json names, such as "vae".
 
 import os
 import re
-from collections.abc import Collection, Sequence
+import zipfile
+from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import suppress
-from functools import lru_cache
+from functools import lru_cache, partial
 from importlib import import_module
 from importlib.util import find_spec
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from pdmd.errors import UserError, explained, without_logged_warnings
-from pdmd.io.checksums import file_state
+from pdmd.io.checksums import file_state, json_sha256
+from pdmd.io.files import cache_folder, is_pointer, read_cached, write_cached
 from pdmd.io.libraries.differences import todays_tokenizer_name
 from pdmd.io.libraries.requirements import LibraryError, missing_class
 from pdmd.io.network.hub import INDEX
-from pdmd.teachers.sources.headers import first_and_count, tensor_files
+from pdmd.teachers.sources.headers import first_and_count, open_tensors, tensor_files
 from pdmd.teachers.sources.model_files import STUDENT_FILE, STUDENT_MARK
 from pdmd.teachers.sources.pipeline_folder import LIBRARIES, LOADED_NAME, WEIGHT_SUFFIXES, PipelineFolder, variant_of
 
@@ -37,8 +39,10 @@ WORD_START = "\N{LOWER ONE EIGHTH BLOCK}"
 TENSOR_SUFFIXES = (".safetensors", ".bin", ".pt", ".pth", ".ckpt")
 #: The variants that stand for the same weights in another precision. Any other, such as "non_ema", has its own weights.
 PRECISION = re.compile(r"(fp|bf|float|bfloat)(16|32)")
-#: Two files are compared by this many rows of each tensor, so that the check takes a moment even for a large model.
-COMPARED_ROWS = 4
+#: How a file of `torch.save` begins, since it is a zip archive.
+ZIP_MARK = b"PK"
+#: Tensors are compared in chunks of this many values, since a text encoder's embeddings alone can take 4 GB.
+CHUNK = 2**20
 
 
 def check_parts(name: str, files: PipelineFolder) -> None:
@@ -113,24 +117,59 @@ def _check_second_transformer(name: str, files: PipelineFolder) -> None:
 def _check_tokenizer(files: PipelineFolder, part: str) -> None:
     """Raise UserError if a tokenizer or a processor has no words, or lacks a chat template that its pipeline needs."""
     folder = files.path / part
-    with explained(f"cannot load {folder}"):
-        has_words, has_template = _read_tokenizer(folder, files.parts[part][1], file_state(folder))
-    if not has_words:
+    tokenizer = _tokenizer_of(files, part)
+    if not tokenizer.has_words:
         raise UserError(
             f"{folder} has no vocabulary, so the model could not tell prompts apart; copy that whole folder from the "
             "original model"
         )
     needs_template = part in NEEDS_CHAT_TEMPLATE and NEEDS_CHAT_TEMPLATE[part].match(files.class_name)
-    if needs_template and not has_template:
+    if needs_template and not tokenizer.has_template:
         raise UserError(
             f"{folder} has no chat template, which {files.class_name} needs; copy chat_template.jinja from the "
             "original model"
         )
 
 
+def check_vocabulary_sizes(files: PipelineFolder) -> None:
+    """Raise UserError if a tokenizer has a token for which its text encoder has no embedding."""
+    for part, (library, class_name) in files.parts.items():
+        if not (part.startswith("tokenizer") and library == "transformers" and READS_TEXT.search(class_name)):
+            continue
+        encoder = part.replace("tokenizer", "text_encoder")
+        config = files.config(f"{encoder}/config.json")
+        embeddings = (config.get("text_config") or config).get("vocab_size")
+        if not isinstance(embeddings, int) or not files.inside(part):
+            continue
+        last_id, last_token = _tokenizer_of(files, part).last_token
+        if last_id >= embeddings:
+            raise UserError(
+                f"{files.path / part} has the token {last_token!r} with the id {last_id}, but the {encoder} has only "
+                f"{embeddings} embeddings; save the resized {encoder} too, or restore the original {part}"
+            )
+
+
+class _Tokenizer(NamedTuple):
+    """What the checks need of a tokenizer. `last_token` is the id and the text of the last token of ordinary prompts.
+
+    Marks other than the padding do not count for that: Gemma 3's tokenizer has a mark for images, which its encoders
+    for text alone have no embedding for.
+    """
+
+    has_words: bool
+    has_template: bool
+    last_token: tuple[int, str]
+
+
+def _tokenizer_of(files: PipelineFolder, part: str) -> _Tokenizer:
+    folder = files.path / part
+    with explained(f"cannot load {folder}"):
+        return _read_tokenizer(folder, files.parts[part][1], file_state(folder))
+
+
 @lru_cache(maxsize=64)
-def _read_tokenizer(folder: Path, class_name: str, state: tuple[int, ...]) -> tuple[bool, bool]:
-    """Return whether a tokenizer has words, and whether it has a chat template. `state` is only for the cache's key.
+def _read_tokenizer(folder: Path, class_name: str, state: tuple[int, ...]) -> _Tokenizer:
+    """Load a tokenizer or a processor, and describe it. `state` is only for the cache's key.
 
     Without its vocabulary's file, transformers 5 builds a tokenizer that has only marks, such as <unk> and <think>.
     """
@@ -139,19 +178,50 @@ def _read_tokenizer(folder: Path, class_name: str, state: tuple[int, ...]) -> tu
         part = part_class.from_pretrained(folder, trust_remote_code=False)
     tokenizer = getattr(part, "tokenizer", part)  # a processor wraps its tokenizer
     marks = set(tokenizer.all_special_tokens)
-    tokens = [token.removeprefix(WORD_START) for token in tokenizer.get_vocab() if token not in marks]
-    has_words = any(token[:1].isalnum() for token in tokens)
-    return has_words, bool(getattr(part, "chat_template", None))
+    marks |= {token.content for token in tokenizer.added_tokens_decoder.values() if token.special}
+    vocabulary = tokenizer.get_vocab()
+    words = [token for token in vocabulary if token not in marks]
+    in_prompts = [token for token in (*words, tokenizer.pad_token) if token in vocabulary]
+    return _Tokenizer(
+        has_words=any(word.removeprefix(WORD_START)[:1].isalnum() for word in words),
+        has_template=bool(getattr(part, "chat_template", None)),
+        last_token=max(((vocabulary[token], token) for token in in_prompts), default=(0, "")),
+    )
 
 
 # Weights
 
 
+def check_whole(paths: Iterable[Path]) -> None:
+    """Raise UserError if a file of weights is cut short, as by an interrupted copy. No tensor is read.
+
+    A file that is absent or is a pointer of Git LFS is left to the loader, since a dry run needs no weights.
+    """
+    for path in paths:
+        if path.suffix in WEIGHT_SUFFIXES and path.is_file() and not is_pointer(path) and not _is_whole(path):
+            raise UserError(f"cannot load {path}: it is cut short or damaged; copy or download it again")
+
+
+def _is_whole(path: Path) -> bool:
+    """Return whether a file ends where its format says. The .bin files of torch before 1.6 say nothing, and pass."""
+    from safetensors import SafetensorError  # an installation only for `pdmd compare` lacks this package
+
+    with explained(f"cannot load {path}"):
+        if path.suffix == ".bin":
+            with path.open("rb") as file:
+                is_zip_or_empty = ZIP_MARK.startswith(file.read(len(ZIP_MARK)))
+            return not is_zip_or_empty or zipfile.is_zipfile(path)
+        try:
+            with open_tensors(path):  # it compares the file's size with its header
+                return True
+        except SafetensorError:
+            return False
+
+
 def check_weights(files: PipelineFolder, candidates: Collection[str]) -> None:
     """Raise UserError if a network was saved with a LoRA's layers, or if its folder has two different sets of weights.
 
-    Only the files among `candidates` are read. A file that is absent or unreadable is left to the loader, since a dry
-    run needs no weights.
+    Only the files among `candidates` are read. A file that is absent or unreadable is skipped.
     """
     for part in files.loaded_folders:
         loaded = files.weights_of(part)
@@ -182,35 +252,46 @@ def _check_no_adapter(paths: Sequence[Path]) -> None:
 
 
 def _check_one_set(paths: Sequence[Path]) -> None:
-    """Raise UserError if two of these files have different values for the same tensor. Shards share no tensors."""
-    first_seen: dict[str, tuple[Path, Any]] = {}
+    """Raise UserError if two of these files have different values for the same tensor.
+
+    Shards share no tensors, so only their headers are read. Whole sets are compared in every value, since a learned
+    token changes a single row. That reads gigabytes, so the cache remembers a pass until one of the files changes.
+    """
+    states = [[str(path.resolve()), *file_state(path)[1:]] for path in paths if path.is_file()]
+    passed = cache_folder("same-weights") / json_sha256(states)
+    with suppress(OSError):
+        read_cached(passed)
+        return
+    first_seen: dict[str, tuple[Path, Callable[[], Any]]] = {}
+    has_compared = False
     for path in paths:
-        for name, rows in _first_rows(path).items():
-            first_path, first_rows = first_seen.setdefault(name, (path, rows))
-            if first_path != path and not _are_equal_but_for_rounding(first_rows, rows):
+        for name, read in _tensor_readers(path).items():
+            first_path, read_first = first_seen.setdefault(name, (path, read))
+            if first_path == path:
+                continue
+            has_compared = True
+            if not _are_equal_but_for_rounding(read_first(), read()):
                 raise UserError(
                     f"{path.parent} has two different sets of weights, in {first_path.name} and {path.name}, and one "
                     "would be ignored; move the wrong set out of that folder, with any shards and their index"
                 )
+    if has_compared:
+        with suppress(UserError, OSError):  # the cache cannot be written
+            write_cached(passed, "")
 
 
-def _first_rows(path: Path) -> dict[str, Any]:
-    """Return the first rows of each tensor in a file, by the tensor's name. An unreadable file has no tensors."""
+def _tensor_readers(path: Path) -> dict[str, Callable[[], Any]]:
+    """Return a function that reads each tensor of a file, by the tensor's name. An unreadable file has no tensors."""
     import torch
     from safetensors import safe_open
 
-    rows = {}
     with suppress(Exception):  # a pointer of Git LFS, or another program's format, can fail in any way
         if path.suffix == ".safetensors":
-            with safe_open(path, "pt") as opened:
-                for name in opened.keys():  # noqa: SIM118 - it is no dict
-                    if opened.get_slice(name).get_shape():
-                        rows[name] = opened.get_slice(name)[:COMPARED_ROWS].clone()
-        else:
-            for name, x in torch.load(path, "cpu", weights_only=True, mmap=True).items():
-                if isinstance(x, torch.Tensor) and x.ndim:
-                    rows[name] = x[:COMPARED_ROWS].clone()
-    return rows
+            opened = safe_open(path, "pt")
+            return {name: partial(opened.get_tensor, name) for name in opened.keys()}  # noqa: SIM118 - it is no dict
+        stored = torch.load(path, "cpu", weights_only=True, mmap=True)
+        return {name: x.detach for name, x in stored.items() if isinstance(x, torch.Tensor)}
+    return {}
 
 
 def _are_equal_but_for_rounding(a: Any, b: Any) -> bool:
@@ -222,4 +303,9 @@ def _are_equal_but_for_rounding(a: Any, b: Any) -> bool:
     precisions = [torch.finfo(a.dtype), torch.finfo(b.dtype)]
     relative = max(precision.eps for precision in precisions)
     absolute = max(precision.eps * precision.smallest_normal for precision in precisions)
-    return a.shape == b.shape and torch.allclose(a.float(), b.float(), relative, absolute, equal_nan=True)
+    if a.shape != b.shape:
+        return False
+    for chunk_a, chunk_b in zip(a.flatten().split(CHUNK), b.flatten().split(CHUNK), strict=True):
+        if not torch.allclose(chunk_a.float(), chunk_b.float(), relative, absolute, equal_nan=True):
+            return False
+    return True
