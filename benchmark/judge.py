@@ -34,7 +34,6 @@ from .judging.tone import tone_of
 from .judging.votes import Ballots, count_votes
 from .results.judging import recorded_gates
 from .results.saved import SavedResult
-from .results.stored_user_metrics import code_in
 from .samples.rounds import Round
 from .samples.speed import speedup
 
@@ -182,7 +181,7 @@ def _judged_both_ways(
     user is asked for the direction: by a UserError if it fails, or else by a warning and an undecided outcome.
     """
     name = outcome.metric
-    code = code_in(aligned.results.student, name)  # None for pdmd's own metrics
+    code = aligned.results.student.record(name).code  # None for pdmd's own metrics
     if code is None or code.states_direction or not outcome.losses:
         return outcome
     swapped = {values.metric: values.swapped for values in aligned.values if values.metric == name}

@@ -9,26 +9,29 @@ results/schema.py has the schema, and `load(path)` reads it. A comparison (judge
 result can be kept as a baseline without its samples.
 """
 
+from collections.abc import Mapping
 from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any
 
 from pdmd.io.files import write_text
 
+from .metric_record import MetricRecord, measured_record, missing_record, record_of_embeddings
+from .metrics.table import CONTENT, spec
 from .results import embeddings, provenance, signatures
 from .results.causes import causes_record
-from .results.judging import STATISTICS, USER_METRICS, judging_record
+from .results.judging import USER_METRICS
 from .results.reports import delete_reports
-from .results.schema import LEFT_OUT, SCHEMA_VERSION, Result, save
+from .results.schema import LEFT_OUT, RECORDS, SCHEMA_VERSION, STATISTICS, Result, save
 from .results.schema import load as load  # the manual offers it here
-from .results.stored_user_metrics import USER_CODE, record_of
+from .results.stored_user_metrics import record_of
 from .samples.sample_folder import SampleFolder
 from .samples.speed import SPEED
 from .scoring import world
 from .scoring.cache import STATISTICS_VERSION
 from .scoring.failures import check_anything_measured, note_failures
 from .scoring.items import Scored, embeddings_of, items_csv, prompts_csv
-from .scoring.scorer import Scorer
+from .scoring.scorer import ActiveMetric, Scorer
 
 
 def make_result(folder: SampleFolder, scorer: Scorer, scored: Scored, out: Path, base: Path | None = None) -> Result:
@@ -66,18 +69,32 @@ def make_result(folder: SampleFolder, scorer: Scorer, scored: Scored, out: Path,
 
 def _provenance_of(folder: SampleFolder, scorer: Scorer, scored: Scored) -> dict[str, Any]:
     """Return how a folder was measured: on which machine, by which networks, and with which metrics of the user's."""
-    metrics = scorer.metrics_for(folder)
-    user_specs = {metric.name: metric.spec for metric in metrics if metric.user}
+    user_metrics = {metric.name: metric for metric in scorer.metrics_for(folder) if metric.user}
     origin = provenance.record() | {"command": scorer.command}
     if folder.speed:
         origin[SPEED] = asdict(folder.speed)
     origin |= scored.estimators
-    origin |= judging_record(scored.metrics, user_specs)  # how a comparison is to judge each metric
+    records = _records_of(scored, user_metrics, waives_raft=scorer.flow_chooser == "option")
+    origin[RECORDS] = {name: record.as_json() for name, record in records.items()}
     origin[STATISTICS] = str(STATISTICS_VERSION)
-    if user_specs:
-        origin[USER_METRICS] = {name: record_of(spec) for name, spec in user_specs.items()}
-        origin[USER_CODE] = {metric.name: asdict(metric.user.code) for metric in metrics if metric.user}
+    if user_metrics:
+        origin[USER_METRICS] = {name: record_of(metric.spec) for name, metric in user_metrics.items()}
     return origin
+
+
+def _records_of(scored: Scored, user_metrics: Mapping[str, ActiveMetric], waives_raft: bool) -> dict[str, MetricRecord]:
+    """Return the record of each metric that was measured, or that is missing."""
+    records = {}
+    for metric in scored.metrics:
+        active = user_metrics.get(metric.name)
+        definition, code = (active.spec, active.user.code) if active and active.user else (spec(metric.name), None)
+        records[metric.name] = measured_record(metric.name, definition, metric.estimator, scored.estimators, code)
+    if CONTENT[0] in scored.estimators:
+        records[CONTENT[0]] = record_of_embeddings(scored.estimators)
+    for missing in scored.missing:
+        status = "waived" if waives_raft and spec(missing.metric).of_flow else missing.status
+        records[missing.metric] = missing_record(missing.metric, status, is_from_option=missing.metric in user_metrics)
+    return records
 
 
 def write_result(result: Result, scored: Scored, out: Path) -> None:

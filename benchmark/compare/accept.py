@@ -21,9 +21,10 @@ from pdmd.errors import UserError, warn
 from pdmd.io.checksums import sha256
 from pdmd.io.outputs import EARLIER, free_place
 
+from ..features.known_weights import alternative_in, is_default
 from ..features.weights_sources import SOURCES
 from ..judge import judge, judge_strictly
-from ..judging.align.estimators import alternative_in, is_default, networks_behind
+from ..judging.align.estimators import networks_behind
 from ..judging.align.values import align, align_saved
 from ..judging.checks import exit_code
 from ..judging.comparison import Comparison

@@ -20,11 +20,9 @@ from pdmd.errors import note
 
 from ..features.dis import flow_named
 from ..features.weights_sources import SOURCES
-from ..judging.align.availability import can_compare
 from ..judging.align.estimators import flow_of
-from ..judging.align.versions import other_versions
+from ..judging.align.measure_again import other_versions
 from ..metrics.table import spec
-from ..results.causes import causes_of
 from ..results.saved import SavedResult, bench_command, can_measure_again, command_for_samples, is_result, read_saved
 from ..running.ignored_options import (
     MANIFESTS,
@@ -126,7 +124,7 @@ def _given(settings: Mapping[str, Any]) -> list[str]:
 
 
 def _all_have(results: Sequence[SavedResult], metric: str) -> bool:
-    return all(can_compare(saved, metric) for saved in results)
+    return all(saved.has(metric) for saved in results)
 
 
 def warn_for_sides(sides: Sides, settings: Mapping[str, Any]) -> None:
@@ -176,10 +174,10 @@ def _note_missing_networks(saved: SavedResult, settings: Mapping[str, Any]) -> N
 
     The comparison cannot use such a metric. Optical flow is skipped, since the stored result chooses its estimator.
     """
-    for metric in causes_of(saved.result).no_weights:
+    for metric, record in saved.result.records.items():
         network = spec(metric).network or ""
         needs_required_network = network in SOURCES and SOURCES[network].required
-        if spec(metric).of_flow or not needs_required_network:
+        if record.status != "not asked" or spec(metric).of_flow or not needs_required_network:
             continue
         if settings.get("fetch") or network in settings["weights"]:
             options = {name: settings[name] for name in ("weights", "fetch") if settings.get(name)}

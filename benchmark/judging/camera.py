@@ -37,7 +37,7 @@ def camera_change(aligned: Aligned, level: float) -> CameraChange | None:
     """Return how the camera's mean flow has changed, or None unless both results have measured it."""
     results = aligned.results
     # The camera is measured together with the subjects. BACKS_UP maps their metric to the flow by the same estimator.
-    flow_metric = next((flow for name, flow in BACKS_UP.items() if results.availability(name).is_subject_motion), None)
+    flow_metric = next((flow for name, flow in BACKS_UP.items() if results.is_subject_motion(name)), None)
     base_by_prompt, student_by_prompt = statistic_by_prompt(results, CAMERA)
     ids = [prompt for prompt in base_by_prompt if prompt in student_by_prompt]
     if flow_metric is None or not ids:

@@ -9,11 +9,12 @@ from collections.abc import Iterator, Sequence
 from pdmd.errors import listed, suggest
 
 from ..artefacts.faults import names_of_counts
-from ..metrics.table import BACKS_UP, UNKNOWN_METRIC, plain_title, spec, title
-from ..results.judging import is_custom
+from ..features.known_weights import alternative_in
+from ..metrics.table import BACKS_UP, LIKENESS, UNKNOWN_METRIC, compares_seeds, plain_title, spec, title
 from ..suites import SUITES
 from .align.aligned_results import AlignedResults
-from .align.estimators import alternative_in, networks_behind
+from .align.comparability import Cause
+from .align.estimators import networks_behind
 from .align.values import Aligned
 from .checks import NOT_MEASURED, PASSED, UNDECIDED, Caveat
 from .comparison import Comparison
@@ -68,8 +69,11 @@ def _skipped_gates(results: AlignedResults, skipped: Sequence[Gate]) -> Iterator
         titles = ", ".join(map(title, metrics))
         if len(metrics) == 1:
             yield Caveat(f"{titles} was not judged", cause)
-        else:
-            yield Caveat(f"{titles} were not judged", results.availability(metrics[0]).why_one_sided("them") or cause)
+            continue
+        first = results.comparability(metrics[0])
+        if first.lacking and not first.is_lost:
+            cause = f"the {first.lacking} was measured without them"
+        yield Caveat(f"{titles} were not judged", cause)
 
 
 def _why_skipped(gate: Gate, results: AlignedResults) -> str:
@@ -78,11 +82,11 @@ def _why_skipped(gate: Gate, results: AlignedResults) -> str:
     An optional gate needs no caveat if it compares seeds and each prompt has only one, if its network is lacking, or if
     neither side has tried to measure its metric.
     """
-    availability = results.availability(gate.metric)
-    lacks_seeds = availability.needs_seeds and not results.has_seeds
-    if gate.optional and (lacks_seeds or availability.lacks_network):
+    comparability = results.comparability(gate.metric)
+    needs_seeds = gate.metric in ("seeds_alike", LIKENESS) or compares_seeds(gate.metric)
+    if gate.optional and ((needs_seeds and not results.has_seeds) or comparability.cause is Cause.NO_NETWORK):
         return ""
-    if cause := availability.why_one_sided() or availability.error or availability.why_unpaired:
+    if cause := comparability.reason or results.why_unpaired(gate.metric):
         return cause
     is_only_for_toys = spec(gate.metric).world  # only the built-in test worlds have the metric
     return "" if gate.optional or is_only_for_toys else "measured on neither side"
@@ -117,7 +121,7 @@ def _prompts_without_values(aligned: Aligned, judged: Sequence[str]) -> Iterator
     titles: list[str] = []
     causes: list[str] = []
     for values in aligned.values:
-        if results.availability(values.metric).is_subject_motion:  # it is meant to skip the prompts without a subject
+        if results.is_subject_motion(values.metric):  # it is meant to skip the prompts without a subject
             continue
         without_value = paired - set(values.ids)
         if not without_value or values.metric not in judged or values.problem:
@@ -147,7 +151,7 @@ def turned_off_gates(comparison: Comparison, gates: Gates) -> Iterator[Caveat]:
         advice = f'an artefact needs allow = ["{metric}"]' if metric in names_of_counts() else suggest(metric, known)
         yield Caveat(f"there is no gate on {metric} to turn off", advice)
     for secondary, main in BACKS_UP.items():  # a secondary gate goes off with its main gate
-        is_built_in = secondary in comparison.scales and not is_custom(results.base.result, secondary)
+        is_built_in = secondary in comparison.scales and not results.base.record(secondary).is_custom
         follows_main_gate = gates.includes_defaults and not gates.mentions(secondary)
         if is_built_in and follows_main_gate and gates.is_off(main):
             titles.append(plain_title(secondary))

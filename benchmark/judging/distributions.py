@@ -81,7 +81,7 @@ class Coverage:
 
 def coverage_of(results: AlignedResults) -> Coverage | None:
     """Return the student's coverage of the base, or None without DINOv2's embeddings or with too few prompts."""
-    if not results.availability("content").in_both:  # that metric needs the same embeddings
+    if not results.both_have("content"):  # that metric needs the same embeddings
         return None
     base, student = content_embeddings(results)  # each by prompt, and then by seed
     if len(base) < MIN_CONTENT_PROMPTS:

@@ -8,14 +8,14 @@ are gone. So judge.py applies the rules twice, the second time with `gates_for_f
 from dataclasses import replace
 
 from ..metrics.table import title
-from ..results.stored_user_metrics import is_edited
 from .align.aligned_results import AlignedResults
+from .align.comparability import Cause
 from .checks import FAILED, UNDECIDED, Caveat
 from .comparison import Comparison
 from .evidence import Check, LostPart
 from .gate_files import NOT_WORSE, Gates
 from .gates import may_fail_later
-from .user_metric_caveats import SAME_VERSION
+from .user_metric_caveats import SAME_VERSION, is_edited
 
 NAME_OF_CHECK = "first baseline"
 
@@ -53,7 +53,7 @@ def gates_for_first_baseline(gates: Gates, results: AlignedResults) -> Gates:
     metric is dropped if the first baseline was measured with other code. Any gate is skipped if the first
     baseline lacks its metric.
     """
-    comparable = [gate for gate in gates.gates if not results.availability(gate.metric).has_other_code]
+    comparable = [gate for gate in gates.gates if results.comparability(gate.metric).cause is not Cause.OTHER_CODE]
     lenient = [replace(gate, require=NOT_WORSE, optional=True) for gate in comparable]
     return replace(gates, gates=tuple(lenient), min_speedup=None)
 
@@ -77,11 +77,11 @@ def _caveats_on_changed_code(comparison: Comparison, against_first: AlignedResul
         if not gate.losses:  # it was not judged against the current baseline either
             continue
         not_judged = f"{title(metric)} was not judged against the first baseline"
-        if against_first.availability(metric).has_other_code:
+        if against_first.comparability(metric).cause is Cause.OTHER_CODE:
             caveats.append(Caveat(not_judged, "that was measured with other code"))
         elif metric in against_first.other_versions:
             caveats.append(Caveat(not_judged, "that has another version of it"))
-        elif is_edited(against_first.base, against_first.student, metric):
+        elif is_edited(against_first, metric):
             claim = f"{title(metric)} has changed since the first baseline without a new version"
             caveats.append(Caveat(claim, SAME_VERSION))
     return caveats

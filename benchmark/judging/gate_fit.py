@@ -17,9 +17,10 @@ from dataclasses import replace
 from pdmd.errors import UserError, suggest
 
 from ..metrics.table import MISSING_REASON_FROM, SUBJECT_MOTION, for_each_estimator, parse_name, spec
-from ..results.judging import custom_names, judging_of
+from ..results.judging import custom_names
 from ..results.stored_user_metrics import user_metrics_of
 from .align.aligned_results import AlignedResults
+from .align.comparability import Cause
 from .align.values import Aligned
 from .gate_files import Gate, Gates, default_gates, extended
 from .gate_schema import check_margin
@@ -58,7 +59,7 @@ def fitted_gates(gates: Gates, aligned: Aligned) -> Gates:
     has_values = any(values.metric in names for values in aligned.values)
     is_named = any(name in gates.user_settings for name in names)
     is_users_metric = SUBJECT_MOTION in custom_names(results.base.result, results.student.result)
-    is_one_sided = any(results.availability(name).why_one_sided() for name in names)
+    is_one_sided = any(results.comparability(name).lacking for name in names)
     if has_values or is_named or is_users_metric or is_one_sided:
         return gates
     return replace(gates, gates=tuple(gate for gate in gates.gates if gate.metric not in names))
@@ -68,22 +69,23 @@ def _refuse_mistakes(gates: Gates, results: AlignedResults) -> None:
     base, student = results.base.result, results.student.result
     measured = {metric.name for metric in (*base.metrics, *student.metrics)}
     # A few metrics are not stored, but computed from the two results' embeddings.
-    measured |= {name for name in MISSING_REASON_FROM if results.availability(name).in_base}
+    measured |= {name for name in MISSING_REASON_FROM if results.base.has(name)}
     asked_for = gates.asked_for  # all gates but the default ones on fidelity to the prompt, which most models lack
 
     # A required gate has a metric that neither result has.
     for gate in gates.gates:
         if gate.optional or measured.intersection(for_each_estimator(gate.metric)):
             continue
-        error_in_measuring = results.availability(gate.metric).why_student_failed
-        if error_in_measuring or gate in asked_for:
-            why = error_in_measuring or suggest(gate.metric, sorted(measured))
+        record = results.student.record(gate.metric)
+        has_failed = record.status in ("unavailable", "waived") or (record.status == "unusable" and record.is_custom)
+        if has_failed or gate in asked_for:
+            why = record.reason if has_failed else suggest(gate.metric, sorted(measured))
             raise UserError(f"gates {gates.source}: neither result has {gate.metric!r}; {why}")
 
     # A margin is out of range. For a user's metric, only a result that has the metric knows that range.
     for gate in asked_for:
         if gate.metric in measured or gate.quantity not in custom_names(base, student):
-            max_margin = max(judging_of(gate.metric, base, student).max_margin, spec(gate.metric).max_margin)
+            max_margin = max(results.definition(gate.metric).max_margin, spec(gate.metric).max_margin)
             check_margin(gates.source, gate.metric, gate.margin, max_margin)
 
     # Every gate would be skipped.
@@ -96,24 +98,23 @@ def _refuse_mistakes(gates: Gates, results: AlignedResults) -> None:
 
 def unjudged_gates(gates: Gates, aligned: Aligned) -> dict[str, str]:
     """Return the reason, by metric, for each gate that fails because it has no comparable values."""
+    results = aligned.results
     with_values = {values.metric for values in aligned.values}
     reasons = {}
     for gate in gates.gates:
-        name, metric = gate.metric, aligned.results.availability(gate.metric)
+        name, comparability = gate.metric, results.comparability(gate.metric)
         # A file's gate on the flow becomes two optional gates, for RAFT and for DIS. The base's estimator is meant.
         is_named = gates.mentions(name) and not gates.settings_for(name).get("optional")
-        is_required = not gate.optional or (is_named and metric.in_base)
+        is_required = not gate.optional or (is_named and results.base.has(name))
         lacks_values = is_required and name not in with_values
-        # Dropping a metric must not get a student past its gate, even if the gate is optional.
-        student_dropped_it = metric.only_in_base and metric.student_could_have_it and not metric.lacks_network
-        one_side_lacks_it = metric.in_base != metric.in_student and not gate.optional
+        one_side_lacks_it = results.base.has(name) != results.student.has(name) and not gate.optional
 
-        if lacks_values and metric.is_subject_motion:  # the base's clips have no subject
-            reasons[name] = metric.why_unpaired
-        elif metric.why_incomparable:
-            reasons[name] = metric.why_incomparable
-        elif student_dropped_it or one_side_lacks_it:
-            reasons[name] = metric.why_one_sided() + (f" ({metric.why_lacking})" if metric.why_lacking else "")
+        if lacks_values and results.is_subject_motion(name):  # the base's clips have no subject
+            reasons[name] = results.why_unpaired(name)
+        elif why_incomparable := results.why_incomparable(name):
+            reasons[name] = why_incomparable
+        elif one_side_lacks_it or comparability.cause is Cause.DROPPED:  # dropping a metric must not get past its gate
+            reasons[name] = comparability.reason + (f" ({comparability.detail})" if comparability.detail else "")
         elif lacks_values and is_named:
-            reasons[name] = metric.why_unpaired or "the two results have no pair of its values"
+            reasons[name] = results.why_unpaired(name) or "the two results have no pair of its values"
     return reasons

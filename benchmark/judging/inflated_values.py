@@ -11,7 +11,6 @@ from dataclasses import replace
 from ..artefacts.faults import FAULTS, INFLATED
 from ..metrics.common.spec import MetricSpec
 from ..metrics.table import BUILT_IN, FLOW, plain_title
-from ..results.judging import is_custom
 from ..results.stored_user_metrics import gate_spec_in
 from ..stats import sign_test
 from .align.aligned_results import AlignedResults
@@ -66,7 +65,7 @@ def _is_suspicious(change: Change, all_changes: Sequence[Change], results: Align
     spec = gate_spec_in(results.student.result, change.metric)
     if not (has_clearly_risen and exceeds_sound_rises(spec, 1 + rise.change)):
         return False
-    is_redefined_by_user = change.metric in BUILT_IN and is_custom(results.base.result, change.metric)
+    is_redefined_by_user = change.metric in BUILT_IN and results.base.record(change.metric).is_custom
     return not is_redefined_by_user and not _is_restored_motion(change.quantity, 1 + rise.change, all_changes)
 
 

@@ -7,7 +7,6 @@ or in the comparison. Whatever else the base lacks is waived too, since nobody h
 from ..features.weights import option_without
 from ..features.weights_sources import SOURCES
 from ..metrics.table import spec
-from ..results.causes import causes_of
 from .align.aligned_results import AlignedResults
 from .align.estimators import networks_behind
 from .checks import UNDECIDED
@@ -21,19 +20,19 @@ def check_networks(results: AlignedResults, gates: Gates) -> list[Check]:
     """Return an undecided check if the `gates` need networks that could not be had, and otherwise no check."""
     if results.same_files:  # no network could tell the two sides apart
         return []
-    base, student = causes_of(results.base.result), causes_of(results.student.result)
-    # `unavailable` names the networks that a benchmark wanted but could not get. The student only needs the base's.
-    lacking = set(base.unavailable) | (networks_behind(results.base).keys() & student.unavailable)
+    lacking_in_base = results.base.result.networks_that_are("unavailable")
+    lacking_in_student = results.student.result.networks_that_are("unavailable")
+    lacking = lacking_in_base | (networks_behind(results.base).keys() & lacking_in_student)  # it needs only the base's
     lacking &= {spec(gate.metric).network for gate in gates.gates}  # only those that a gate needs
-    lacking -= results.waived_networks | student.waived_networks
+    lacking -= results.waived_networks | results.student.result.networks_that_are("waived")
     names = [name for name in SOURCES if name in lacking]
     if not names:
         return []
 
     titles = " and ".join(SOURCES[name].name for name in names)
-    if lacking.isdisjoint(base.unavailable):
+    if lacking.isdisjoint(lacking_in_base):
         sides = "the student"
-    elif lacking.isdisjoint(student.unavailable):
+    elif lacking.isdisjoint(lacking_in_student):
         sides = "the base"
     else:
         sides = "both models"

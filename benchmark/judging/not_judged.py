@@ -11,17 +11,15 @@ from collections.abc import Iterator, Sequence
 from pdmd.errors import listed
 
 from ..artefacts.faults import MISSING
-from ..metrics.table import TOPICS, compares_seeds, plain_title
-from ..results.causes import causes_of
-from ..results.judging import STATISTICS
+from ..metrics.table import TOPICS, compares_seeds, plain_title, spec
 from ..results.saved import SavedResult, bench_command
+from ..results.schema import STATISTICS
 from ..results.stale import why_stale
 from ..samples.manifest import MAX_DAMAGED_SHARE
 from ..stats import ROUNDING
 from ..suites import DIVERSITY, FIRST_FRAMES, MOTION
 from .align.aligned_results import AlignedResults
-from .align.measure_again import titles_of
-from .align.versions import is_current
+from .align.measure_again import is_current, titles_of
 from .checks import NOT_MEASURED, UNDECIDED
 from .evidence import Check, LostPart, NotJudged, Outcome
 from .gate_files import Gates
@@ -55,18 +53,19 @@ def _stale_results(results: AlignedResults) -> Iterator[Check]:
 
 
 def check_lost_parts(results: AlignedResults, gates: Gates) -> Iterator[Check]:
-    """Yield a check for each side that has lost rows of its items.csv, and for each lost file of embeddings that a gate
-    needs. counts/damage.py does the same for the signatures."""
+    """Yield a check for each side that has lost rows of its items.csv, and for the lost values of each gate's
+    metric. counts/damage.py does the same for the signatures."""
     losses = []
     for side, saved in ("base", results.base), ("student", results.student):
         if saved.has_lost_rows:
             losses.append(f"the {side}'s items.csv has lost rows")
     for gate in gates.gates:
-        availability = results.availability(gate.metric)
+        comparability = results.comparability(gate.metric)
         # Two results may have been archived without their embeddings, but a baseline has to keep its own.
-        if availability.in_base or availability.in_student or results.base.result.is_baseline:
-            losses.append(availability.lost_file)
-    for loss in dict.fromkeys(filter(None, losses)):
+        matters = results.base.has(gate.metric) or results.student.has(gate.metric) or results.base.result.is_baseline
+        if comparability.is_lost and matters:
+            losses.append(comparability.reason)
+    for loss in dict.fromkeys(losses):
         advice = "restore that file, as from version control, or measure the model again"
         yield Check(LOST_FILE, UNDECIDED, loss, evidence=LostPart(advice))
 
@@ -79,7 +78,7 @@ def _other_versions(results: AlignedResults, gates: Gates) -> Iterator[Check]:
         return
     sides, steps = [], []
     for side, saved in ("base", results.base), ("student", results.student):
-        if not all(is_current(saved.result, name) for name in names):
+        if not all(is_current((saved.stored or saved).result, name) for name in names):
             sides.append(f"the {side}")
             steps.append(f"benchmark the {side}'s own model or samples again with: {_command_to_repeat(saved)}")
     if results.base.result.is_baseline and "the base" in sides:
@@ -149,8 +148,8 @@ def _unjudged_main_metric(results: AlignedResults, gates: Gates, outcomes: Seque
     if not metrics or suite == DIVERSITY.name:
         return
     is_judged = any(outcome.metric in metrics and outcome.status != NOT_MEASURED for outcome in outcomes)
-    left_out = causes_of(results.student.result).without
-    is_waived = any(gates.is_off(metric) or metric in left_out for metric in metrics)
+    left_out = [metric for metric in metrics if results.student.record(metric).status == "waived"]
+    is_waived = any(map(gates.is_off, metrics)) or any(not spec(metric).of_flow for metric in left_out)  # DIS remains
     has_other_version = any(metric in results.other_versions for metric in metrics)  # that has its own check
     if is_judged or is_waived or has_other_version:
         return

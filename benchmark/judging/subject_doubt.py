@@ -33,8 +33,7 @@ LARGER = "what moves covers {percent:.0f} % more of the frame, so larger subject
 
 def doubt_about_subjects(aligned: Aligned, camera: CameraChange | None, level: float) -> SubjectDoubt | None:
     """Return why the subjects' figure is unsure, or None if there is no such figure or no such reason."""
-    availability = aligned.results.availability
-    subjects = next((values for values in aligned.values if availability(values.metric).is_subject_motion), None)
+    subjects = next((values for values in aligned.values if aligned.results.is_subject_motion(values.metric)), None)
     if subjects is None or subjects.problem or subjects.same_files or camera is None:
         return None
     if camera.matters and camera.differs:

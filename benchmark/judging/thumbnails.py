@@ -53,7 +53,7 @@ def _user_relies_on_thumbnails(results: AlignedResults, gates: Gates) -> bool:
     gate of a better metric that was measured."""
     if not gates.includes_defaults or PICTURES_ALIKE in gates.user_settings:
         return True
-    return any(_is_better_than_thumbnails(name) and results.availability(name).in_base for name in gates.turned_off)
+    return any(_is_better_than_thumbnails(name) and results.base.has(name) for name in gates.turned_off)
 
 
 def _is_better_than_thumbnails(metric: str) -> bool:

@@ -22,7 +22,7 @@ from ..metrics.table import PICTURES_ALIKE, SHARPNESS, TOPICS, plain_title, titl
 from ..results.reports import TABLE_CSV, TABLE_TEX
 from ..results.saved import SavedResult
 from ..results.schema import Metric, Result, is_undistilled
-from ..results.stored_user_metrics import code_in, spec_in, user_metrics_of
+from ..results.stored_user_metrics import spec_in, user_metrics_of
 from .formats.charts import figure
 from .formats.latex_text import escape
 from .record.models import Student
@@ -151,7 +151,7 @@ def _metric_columns(results: Mapping[str, SavedResult], judged: Mapping[str, Stu
     for name in main_metric_names(saved.result for saved in results.values()):
         for label, saved in results.items():
             if metric := saved.result.metric(name):
-                network, code = _network(metric, saved.result), code_in(saved, name)
+                network, code = _network(metric, saved.result), saved.record(name).code
                 # A user's metric, which has `code`, only ranks the models if it says which values are better.
                 direction = "" if code and not code.states_direction else metric.direction
                 column = Column(plain_title(name) if network else title(name), network, direction)

@@ -1,11 +1,10 @@
-"""Records why a result lacks a metric or leaves out a file, in a form that code can test.
+"""The entry "causes" of a result's provenance: which files are no samples, and what chose the estimator of flow.
 
-result.json also explains these things in sentences, but the sentences are for people and may be reworded. So a result
-stores the causes as data in its provenance, which is its record of how it was measured. For example, a student
-cannot pass if `causes_of(result).unavailable` names a network that nobody has waived.
+For users' programs, the entry also lists the missing metrics by their cause. pdmd reads each metric's own record
+instead (metric_record.py).
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass
 from typing import Any
 
@@ -42,12 +41,6 @@ class Causes:
     without: tuple[str, ...] = ()
     unavailable: tuple[str, ...] = ()
 
-    @property
-    def waived_networks(self) -> set[str]:
-        """The networks that the user has chosen to do without."""
-        networks = {str(spec(metric).network) for metric in self.without}
-        return networks | {"raft"} if self.flow_chosen_by == "option" else networks
-
 
 def causes_record(missing: Sequence[Missing], left_out: Mapping[str, str], flow_chosen_by: str) -> dict[str, Any]:
     """Return the entry {CAUSES: ...} for a result's provenance.
@@ -82,9 +75,3 @@ def causes_of(result: Result) -> Causes:
     if CAUSES not in result.provenance:  # a result of unconditional models, which lacks nothing
         return Causes((), (), (), (), chose_flow=False)
     return read(Causes, result.provenance[CAUSES], f"the result of {result.model}, {CAUSES}")
-
-
-def reasons_of(result: Result, metrics: Iterable[str]) -> dict[str, str]:
-    """Return the sentence that explains why each of these metrics is missing, by the metric's name."""
-    wanted = set(metrics)
-    return {entry.metric: entry.reason for entry in result.missing if entry.metric in wanted}

@@ -54,8 +54,8 @@ HUB_TOKEN = re.compile(r"hf_(?:[A-Za-z0-9]{30,}|(?:oauth|jwt)_[\w.-]{30,})")
 class Provenance(Section):
     """The facts in `Result.provenance`. A field has the name of its key, and its default applies if the key is absent.
 
-    The entries that one module both writes and checks are read there: the causes (causes.py), how to judge each metric
-    (judging.py), and the user's metrics (stored_user_metrics.py).
+    The entries that one module both writes and checks are read there: the causes (causes.py), the gates (judging.py),
+    and the user's metrics (stored_user_metrics.py).
     """
 
     created: str | None = None  # when it was measured, such as "2026-05-01T12:00:00+00:00"

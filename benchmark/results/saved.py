@@ -27,15 +27,16 @@ from pdmd.io.files import parse_json, refuse_pointers
 from pdmd.io.outputs import is_set_aside
 from pdmd.media import path_inside
 
+from ..metric_record import MetricRecord
 from ..metrics.common.arithmetic import mean
 from ..metrics.reserved_names import displaced_column
-from ..metrics.table import PICTURES_ALIKE
+from ..metrics.table import CONTENT, LIKENESS, MISSING_REASON_FROM, PICTURES_ALIKE
 from ..samples.black import skipped_as_black
 from ..samples.manifest import MANIFEST, NotASample, Sample, grouped
 from ..samples.matching.pairing import table_from_names
 from ..suites import DIVERSITY, SUITES
+from ..upgrade import records, versions
 from ..upgrade import results as upgrade
-from ..upgrade import versions
 from . import embeddings, schema, signatures
 from .causes import causes_of
 from .judging import names_of_user_metrics
@@ -72,14 +73,14 @@ def with_rows(file: Path, loaded: Result) -> SavedResult:
     """
     _check_complete(file, loaded)
     if file.name == SETS_FILE:
-        return SavedResult(file, loaded, (), ())
+        return SavedResult(file, replace(loaded, provenance=records.upgraded(loaded)), (), ())
     needed = [file.with_name(name) for name in COMPANION_FILES if name != signatures.FILE]
     refuse_pointers(filter(Path.is_file, needed))  # Git LFS leaves pointers in place of files that it has not fetched
     unescaped = upgrade.has_unescaped_cells(loaded.provenance)
     items = read_csv(file.with_name("items.csv"), ITEM_COLUMNS, unescaped)
     prompts_file = file.with_name("prompts.csv")
     prompts = read_csv(prompts_file, ("id",), unescaped) if prompts_file.is_file() else ()
-    provenance = versions.upgraded(loaded.provenance, loaded.metrics, items, prompts)
+    provenance = records.upgraded(loaded, items, prompts, has_embeddings=file.with_name(embeddings.DINOV2).is_file())
     saved = SavedResult(file, replace(loaded, provenance=provenance), items, prompts)
     if not items or "why" in items[0]:
         return saved
@@ -124,6 +125,29 @@ class SavedResult:
     @property
     def name(self) -> str:
         return self.result.model
+
+    def record(self, metric: str) -> MetricRecord:
+        """Return the result's record of a metric.
+
+        A comparison computes a few metrics from both sides' embeddings. Such a metric has the record of the metric that
+        saved the embeddings, and is lost if their file is gone.
+        """
+        if metric not in MISSING_REASON_FROM:
+            return self.result.record(metric)
+        record = self.result.record(MISSING_REASON_FROM[metric])
+        if not record.is_measured:
+            return record
+        if metric in CONTENT and self.result.metric("fidelity"):  # a test world has this better metric instead
+            return MetricRecord("inapplicable")
+        file = self.embeddings_file(metric)
+        return record if file.is_file() else replace(record, status="lost", reason=f"{file.name} is missing")
+
+    def has(self, metric: str) -> bool:
+        """Return whether the result has what a comparison by this metric needs: its values, or the embeddings."""
+        return self.record(metric).is_measured
+
+    def embeddings_file(self, metric: str) -> Path:
+        return self.path.with_name(embeddings.DINOV3 if metric == LIKENESS else embeddings.DINOV2)
 
     @property
     def had_signatures(self) -> bool:

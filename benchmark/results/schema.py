@@ -2,6 +2,7 @@
 
     result = load(Path("out/student/result.json"))
     result.metric("optical_flow").value   # the mean over the prompts
+    result.record("optical_flow").version # what a comparison needs to know about that metric
     result.made.model.steps               # how the samples were made
     result.measured.command               # how they were measured
 
@@ -12,8 +13,9 @@ A few fields concern --until-decided. That option samples the prompts in rounds,
 """
 
 import json
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import asdict, dataclass, field, replace
+from functools import cached_property
 from pathlib import Path
 from typing import Any
 
@@ -22,8 +24,9 @@ from pdmd.io.files import name_on_disk, parse_json, refuse_pointers, relative_pa
 from pdmd.io.strict import CountOr0, read
 
 from .. import stats
+from ..metric_record import MetricRecord, Status
 from ..metrics.common.spec import Direction
-from ..metrics.table import parse_name
+from ..metrics.table import CONTENT, parse_name, spec
 from ..samples.record import GenerationRecord
 from ..samples.rounds import Round
 from ..samples.speed import SPEED, Speed, read_speed
@@ -32,6 +35,10 @@ from ..upgrade import results as upgrade
 from .provenance import Provenance, without_folders
 
 SCHEMA_VERSION = 1
+#: The key in the provenance that has each metric's record.
+RECORDS = "judging"
+#: The key in the provenance that has the version of the statistics from which artefacts are counted.
+STATISTICS = "statistics"
 #: A special key in `Result.problems[sample]`, whose other keys are metrics. It marks a sample that is left out of all
 #: means, and its text says why. The sample's values are still in items.csv.
 NOT_AVERAGED = "not averaged"
@@ -133,6 +140,43 @@ class Result:
     def metric(self, name: str) -> Metric | None:
         return next((metric for metric in self.metrics if metric.name == name), None)
 
+    def record(self, name: str) -> MetricRecord:
+        return self.records.get(name) or MetricRecord("absent")
+
+    @cached_property
+    def records(self) -> Mapping[str, MetricRecord]:
+        """The record of each metric that was measured or is missing, by name, and one for the STATISTICS.
+
+        Only a result that was read with its rows (saved.py) is sure to have them. Raises UserError if one is damaged.
+        """
+        where = f"the result of {self.model}, {RECORDS}"
+        stored = self.provenance.get(RECORDS, {})
+        if not isinstance(stored, Mapping):
+            raise UserError(f"{where} is damaged; run the benchmark again")
+        reasons = {entry.metric: entry.reason for entry in self.missing}
+        records = {}
+        for name, fields in stored.items():
+            record = read(MetricRecord, fields, f"{where}.{name}")
+            if metric := self.metric(name):
+                records[name] = replace(record, unit=metric.unit, direction=metric.direction)
+            elif record.is_measured and name not in CONTENT:  # whose values are embeddings, in a file of their own
+                records[name] = replace(record, status="lost", reason=f"result.json has lost {name}")
+            else:
+                records[name] = replace(record, reason=reasons.get(name, ""))
+        records[STATISTICS] = MetricRecord("measured", version=str(self.provenance.get(STATISTICS, "")))
+        return records
+
+    def networks_that_are(self, status: Status) -> set[str]:
+        """Return the networks of the metrics with this status, such as {"dinov2"} for "unavailable"."""
+        networks = {spec(name).network for name, record in self.records.items() if record.status == status}
+        return {network for network in networks if network}
+
+    def without(self, names: Collection[str]) -> Result:
+        """Return the result as if its benchmark had not known these metrics."""
+        metrics = tuple(metric for metric in self.metrics if metric.name not in names)
+        records = {name: fields for name, fields in self.provenance[RECORDS].items() if name not in names}
+        return replace(self, metrics=metrics, provenance={**self.provenance, RECORDS: records})
+
     def first_metric(self, names: Iterable[str]) -> Metric | None:
         """Return the first of these metrics that the result has, or None if it has none of them."""
         for name in names:
@@ -180,13 +224,16 @@ class Metric:
 class Missing:
     """A metric of the suite that this result lacks, with the `reason` and the `command` that would measure it.
 
-    The subclasses add no fields, and only let code tell the causes apart. JSON does not keep the class, so a saved
-    result records the causes in its provenance (causes.py).
+    The subclasses add no fields, and only choose the `status` of the metric's record.
     """
 
     metric: str
     reason: str
     command: str
+
+    @property
+    def status(self) -> Status:
+        return STATUSES.get(type(self), "inapplicable")
 
 
 class NoWeights(Missing):
@@ -203,6 +250,14 @@ class LeftOut(Missing):
 
 class UnusableFiles(Missing):
     """No sample could be scored."""
+
+
+STATUSES: Mapping[type[Missing], Status] = {
+    NoWeights: "not asked",
+    FailedNetwork: "unavailable",
+    LeftOut: "waived",
+    UnusableFiles: "unusable",
+}
 
 
 @dataclass(frozen=True)

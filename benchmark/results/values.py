@@ -35,8 +35,6 @@ TEXT_COLUMNS = (*LEADING_COLUMNS, "why", "sha256", "fps", "pair_scores", "proble
 #: For each of RAFT's metrics, the column that has its value with blank frames counted as still
 #: (scoring/blank_frames.py).
 WITHOUT_BLANK = {"optical_flow": optical_flow.WITHOUT_BLANK, "dynamic_degree": dynamic_degree.WITHOUT_BLANK}
-#: In the provenance of RAFT: the version of the rule that has marked those frames.
-GUARD_KEY = "guard_version"
 CELL_ROUNDING = 1e-4  # a smaller relative difference between two cells is rounding; they have six digits
 SAME_MEAN = 1e-6  # a smaller difference between two means may come from summing in another order
 

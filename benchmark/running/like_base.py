@@ -24,16 +24,15 @@ from pdmd.errors import UserError
 from pdmd.io.console.terminal import log
 
 from ..features.estimators import RAFT
+from ..features.known_weights import alternative_in, weights_of
 from ..features.optional import NetworkError, failures_in
 from ..features.weights import can_run, option_without, with_size
 from ..features.weights_sources import SOURCES
 from ..features.without import option_against, waived_networks
 from ..judging.align.estimators import (
-    alternative_in,
     flow_of,
     networks_behind,
     networks_to_match,
-    weights_of,
 )
 from ..judging.gate_files import Gates
 from ..metrics.table import (

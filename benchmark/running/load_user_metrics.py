@@ -30,12 +30,12 @@ from pdmd.io.user_code.python_imports import sha256_with_imports, users_imports
 
 from ..features.weights_sources import SOURCES
 from ..judging.gate_schema import check_margin
+from ..metric_record import MetricCode
 from ..metrics.common.spec import DefaultVersion, MetricSpec
 from ..metrics.reserved_names import RESERVED_NAMES
 from ..metrics.table import METRICS, name_by_dis, parse_name
-from ..results.judging import recorded_judging
 from ..results.saved import SavedResult
-from ..results.stored_user_metrics import MetricCode, code_difference, record_of, user_metrics_of
+from ..results.stored_user_metrics import record_of, user_metrics_of
 from ..scoring.call_user_metrics import UserMetric
 from .metric_code import code_in_file, code_in_memory, definition_of, plain_values, weights_in
 
@@ -263,12 +263,12 @@ def _mismatch(saved: SavedResult, metric: UserMetric) -> str:
     The string is empty if nothing differs."""
     # A metric of optical flow is stored as NAME_dis if OpenCV's DIS has estimated the flow instead of RAFT.
     name = metric.name if saved.result.metric(metric.name) else name_by_dis(metric.name)
-    judging = recorded_judging(saved.result, name)
+    record = saved.record(name)
     stored_spec = user_metrics_of(saved.result).get(name)
-    if judging is None or stored_spec is None:
+    if record.code is None or stored_spec is None:
         return "without"
-    if difference := code_difference(saved, name, metric.code):
+    if difference := record.code.difference(metric.code):
         return f"with {difference} for"
-    if record_of(stored_spec) != record_of(metric.spec) or judging.scale != metric.spec.scale:
+    if record_of(stored_spec) != record_of(metric.spec) or record.scale != metric.spec.scale:
         return "with another margin or description of"
     return ""

@@ -46,7 +46,7 @@ from pdmd.io.user_code.python_imports import (
 )
 from pdmd.media.kinds import TENSORS
 
-from ..results.stored_user_metrics import MetricCode
+from ..metric_record import MetricCode
 
 #: The fields of a MetricSpec that change no sample's value.
 DESCRIPTIVE_FIELDS = frozenset(

@@ -35,7 +35,6 @@ from ..features.without import networks_left_out, waived_networks
 from ..judging.align.estimators import networks_behind, networks_to_match
 from ..judging.gate_files import Gates, extended
 from ..metrics.table import spec
-from ..results.causes import causes_of
 from ..results.saved import SavedResult
 from ..same_seed.check import Rule
 from ..same_seed.pairs import with_metrics
@@ -81,7 +80,7 @@ def _usual_networks(domains: Set[str], device: str, base: SavedResult | None) ->
     if device == "cpu":
         usual.discard("raft")
     if base:
-        usual &= {*networks_behind(base), *causes_of(base.result).unavailable}
+        usual &= {*networks_behind(base), *base.result.networks_that_are("unavailable")}
     return usual
 
 

@@ -22,9 +22,9 @@ import numpy as np
 from ..artefacts.frame_statistics import between_bars
 from ..features.dis import halved
 from ..features.estimators import MIN_SIDE, FlowEstimator, pixel_grid, warp
+from ..metric_record import GUARD_KEY
 from ..metrics.common.arithmetic import MAD, magnitude
 from ..metrics.common.inputs import PairFlow
-from ..results.values import GUARD_KEY
 
 #: Frames are blurred over about this many pixels a side, which removes most grain. Small frames get half.
 BLUR = 8

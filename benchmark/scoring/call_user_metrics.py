@@ -36,9 +36,10 @@ from pdmd.errors import UserError, first_line, note, out_of_memory, warn_once
 from pdmd.io.user_code.python_file import checking_imports
 from pdmd.media import Frames
 
+from ..metric_record import MetricCode
 from ..metrics.common.inputs import ClipsByPrompt, ClipView, PairFlow, SampleView, SeedsView
 from ..metrics.common.spec import MetricSpec
-from ..results.stored_user_metrics import LACKED_PROMPT, NAME_THE_PROMPTS, MetricCode
+from ..results.stored_user_metrics import LACKED_PROMPT, NAME_THE_PROMPTS
 from ..samples.matching.file_names import prompt_in
 from .items import Item, PromptScore
 

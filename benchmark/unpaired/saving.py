@@ -27,11 +27,11 @@ from pdmd.io.outputs import EARLIER
 from pdmd.media import read_video, write_png
 
 from ..generating.earlier import FILES, make_room_for_result, set_aside
+from ..metric_record import measured_record
 from ..metrics.sets.jackknife import GROUPS, Estimate
 from ..metrics.table import spec
 from ..report import write_report
 from ..results import provenance, schema
-from ..results.judging import judging_record
 from ..results.saved import ITEM_COLUMNS
 from ..results.schema import Metric, Result
 from ..running.request import suite_in
@@ -109,18 +109,19 @@ def result_folders(names: Sequence[str], out: Path, suite: str) -> list[Path]:
 
 def _as_result(measured: MeasuredSet) -> Result:
     """Return the content of result.json, in which the groups count as the prompts."""
-    metrics = []
+    metrics, records = [], {}
     for name, grouped in measured.metrics.items():
         estimate = grouped.estimate
         unit, direction = spec(name).unit, spec(name).direction
         interval = Interval(estimate.low, estimate.high, LEVEL, "jackknife")
         metrics.append(Metric(name, estimate.value, unit, direction, GROUPS, 0, interval, grouped.estimator, False))
+        records[name] = measured_record(name, spec(name), grouped.estimator, measured.provenance).as_json()
     return Result(
         schema_version=schema.SCHEMA_VERSION,
         suite=measured.suite,
         model=measured.name,
         generation={"model": {**measured.identity, "name": measured.name}},
-        provenance=provenance.record() | dict(measured.provenance) | judging_record(metrics),
+        provenance=provenance.record() | dict(measured.provenance) | {schema.RECORDS: records},
         expected=GROUPS,
         metrics=tuple(metrics),
         missing=(),

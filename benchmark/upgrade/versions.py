@@ -1,7 +1,7 @@
 """Gives an old result the version of each of its measurements, which earlier releases recorded only in part.
 
-A comparison then only has to compare versions (judging/align/versions.py). The keys and versions here are those that
-were stored, so they stay as they are when today's change.
+records.py then completes each metric's record. The keys and versions here are those that were stored,
+so they stay as they are when today's change.
 """
 
 from collections.abc import Mapping, Sequence
@@ -21,7 +21,7 @@ ADDED_STATISTICS = "grey_spread", "colour_decay", "layout_correlation", "untrack
 def upgraded(provenance: Mapping[str, Any], metrics: Sequence[Any], items: Rows, prompts: Rows) -> Mapping[str, Any]:
     """Return a result's provenance with all versions. Each of its `metrics` is a `schema.Metric`, and `items` and
     `prompts` are the rows of its CSV files."""
-    if "statistics" in provenance or not _is_intact(provenance):
+    if "statistics" in provenance or not is_intact(provenance):
         return provenance
     stored = Stored(provenance, {metric.name: metric for metric in metrics}, items, prompts)
     for step in STEPS:
@@ -34,9 +34,10 @@ def wrote_signatures(provenance: Mapping[str, Any]) -> bool:
     return not Stored(provenance, {}, (), ()).is_before("0.9.0")
 
 
-def _is_intact(provenance: Mapping[str, Any]) -> bool:
+def is_intact(provenance: Mapping[str, Any]) -> bool:
     """Return whether the entries that the steps read are JSON objects. Their own readers report any damage."""
-    entries = [provenance.get(key) or {} for key in ("judging", "user_metrics", "flow", "packages")]
+    keys = "judging", "user_metrics", "user_metric_code", "causes", "flow", "packages"
+    entries = [provenance.get(key) or {} for key in keys]
     if not all(isinstance(entry, Mapping) for entry in entries):
         return False
     return all(isinstance(record, Mapping) for record in entries[0].values())

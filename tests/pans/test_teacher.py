@@ -11,6 +11,7 @@ from pdmd.domains.pans_world import grammar, reader, teacher, world
 from pdmd.sample import load_model
 from pdmd.teachers.sources.built_in import SHIPPED
 from pdmd.teachers.sources.find import find_model
+from tests.support.older_results import as_of_0_18
 
 SHORT = ("--set", "generator_steps=4", "--set", "batch=4", "--set", "checkpoint_every=1", "--set", "ema=0")
 TRUE_SPEED = (1 - world.STILL_SHARE) * world.TOP_SPEED / 2
@@ -82,7 +83,7 @@ def test_a_score_of_the_heading_alone_is_not_reused_and_is_measured_again_for_a_
 
     (tmp_path / "gates.toml").write_text("[gate.factor_diversity]\nmargin = 0.12")
     stored = json.loads(old.read_text())
-    del stored["provenance"]["statistics"]  # as in any result of its time
+    del as_of_0_18(stored)["statistics"]  # as in any result of its time
     old.write_text(json.dumps(stored))
     (other,) = pdmd.bench("diversity", ["pans"], tmp_path / "other", limit=2, steps=[3], quiet=True)
     comparison = pdmd.compare(old, other, gates=tmp_path / "gates.toml", quiet=True)

@@ -13,8 +13,8 @@ from tests.released.archives import ARCHIVES
 
 ADVICE = f"""pdmd stores something else than version {__version__} did. Raise the version in pdmd/version.py,
 and end it in .dev0 until it is released (CONTRIBUTING.md)."""
-#: The endings of the lines of the last release's record that a step in pdmd/upgrade/ has replaced since.
-MIGRATED: tuple[str, ...] = ()
+#: Parts of the lines of the last release's record that an upgrade step has replaced since.
+MIGRATED: tuple[str, ...] = (".provenance.user_metric_code",)
 
 
 def differences(then: set[str], now: set[str], added_metrics: set[str]) -> list[str]:
@@ -45,7 +45,7 @@ def check_that_nothing_stored_is_gone(folder: Path) -> None:
     assert version_numbers(__version__) > version_numbers(release)
     lines = record.RECORD.with_name(f"{release}.txt").read_text(encoding="utf-8").splitlines()
     stored = {line.replace(release, __version__) for line in lines if line.startswith("stores ")}
-    stored = {line for line in stored if not line.endswith(MIGRATED)}
+    stored = {line for line in stored if not any(part in line for part in MIGRATED)}
     assert sorted(by_column(stored) - by_column(record.today(folder))) == []
 
 

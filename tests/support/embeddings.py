@@ -1,9 +1,19 @@
 """Made-up embeddings for comparisons of unpaired sets."""
 
+import json
+from pathlib import Path
+
 import cv2
 import numpy as np
 
 CENTRES = np.random.default_rng(0).normal(size=(10, 16))
+
+
+def record_as_embedded(folder: Path) -> None:
+    """Make a result's record say that DINOv2 has embedded its samples. The test writes that file itself."""
+    content = json.loads((folder / "result.json").read_text())
+    content["provenance"]["judging"]["content"] = {"status": "measured"}
+    (folder / "result.json").write_text(json.dumps(content))
 
 
 def unit(x: np.ndarray) -> np.ndarray:

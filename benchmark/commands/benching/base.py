@@ -24,14 +24,13 @@ from pdmd.errors import UserError, suggest
 from pdmd.teachers.sources.model_source import FUNCTION
 
 from ...generating.generation import Generation
-from ...judging.align.availability import option_for
 from ...judging.align.comparable import check_planned
 from ...judging.gate_files import default_gates, extended, read_gates, required_metrics
 from ...judging.guessed_base import Pace, check_guessed_base
 from ...metrics.table import parse_name
 from ...render.wording.more_samples import BENCH_COMMAND
 from ...results.saved import SavedResult, is_result, locate, read_saved
-from ...results.stored_user_metrics import advice_to_measure_again, code_difference, user_metrics_of
+from ...results.stored_user_metrics import advice_to_measure_again, option_for, user_metrics_of
 from ...running.request import Request, suite_in
 from ...samples.folder import Folder
 from ...samples.frame_format import format_of
@@ -116,8 +115,9 @@ def _check_user_metrics(base_file: Path, request: Request) -> None:
         is_gated_by_base_or_file = stored_spec.margin or (gates and metric in gates.user_settings)
         if is_gated_by_base_or_file and name not in codes:
             lacking.append(name)
-        if is_gated_by_base_or_file or name in gated_by_request:
-            difference = code_difference(base, metric, codes.get(name))
+        stored_code = base.record(metric).code
+        if stored_code and name in codes and (is_gated_by_base_or_file or name in gated_by_request):
+            difference = stored_code.difference(codes[name])
             if difference:
                 advice = advice_to_measure_again(base, codes[name])
                 raise UserError(f"{base.path.parent} was measured with {difference} for {name}; {advice}")

@@ -25,15 +25,15 @@ from pdmd.errors import UserError, listed
 from pdmd.io.console.terminal import log
 
 from ...features.dis import flow_named
+from ...features.known_weights import weights_of
 from ...features.weights_sources import SOURCES
 from ...features.without import waived_networks
 from ...judge import NO_GATES
-from ...judging.align.estimators import flow_of, networks_behind, networks_to_match, weights_of
+from ...judging.align.estimators import flow_of, networks_behind, networks_to_match
 from ...judging.align.values import first_of
 from ...judging.gate_files import Gates, extended, required_metrics
 from ...metrics.table import MISSING_REASON_FROM, parse_name
 from ...results import schema
-from ...results.causes import causes_of
 from ...results.judging import custom_names
 from ...results.saved import SavedResult, is_result, locate, read_saved, saved_in
 from ...results.stored_user_metrics import user_metrics_of
@@ -264,7 +264,7 @@ def _has_other_weights(base: SavedResult, student: SavedResult, gates: Gates | N
     """Return whether the student was measured without a network of the base that nobody has waived, or with other
     weights for one of the paper's networks."""
     base_networks, student_networks = networks_behind(base), networks_behind(student)
-    waived = waived_networks(without) | causes_of(student.result).waived_networks
+    waived = waived_networks(without) | student.result.networks_that_are("waived")
     for name in networks_to_match(base, gates) - waived:
         if name not in student_networks:
             return True

@@ -25,16 +25,19 @@ from pdmd.errors import listed
 from ...artefacts.detectors import ItemRow, Samples, blank, newly_pure_noise, thumbnails_of
 from ...artefacts.signature import Signature
 from ...artefacts.slow_drift import moves_visibly
+from ...metric_record import MetricRecord, missing_record
+from ...metrics.table import CONTENT, SUBJECT_MOTION, parse_name, spec
 from ...results import signatures
 from ...results.saved import LEADING_COLUMNS, Key, SavedResult, key_of
 from ...results.schema import maker_of, media_folder
+from ...results.stored_user_metrics import NAME_THE_PROMPTS, advice_to_measure_again, lacked_prompts
 from ...samples.black import MIN_REMAINING, is_black_image
 from ...samples.frame_format import format_of, how_to_match, nearly
 from ...samples.manifest import grouped
 from ...samples.matching.pairing import JointTable, without_common_seed
 from ...samples.rounds import is_large_motion_suite
 from ..gate_files import SMALL_FRAMES
-from .availability import Availability, availability_of
+from .comparability import Cause, Comparability, compare_records
 from .pair_checks import format_pairs, formats_of
 
 #: Reads a sample's signature by the sample's sha256. It returns None if the signature is not stored.
@@ -43,6 +46,7 @@ ReadSignature = Callable[[str], Signature | None]
 MIN_SAME_SCENE_CORRELATION = 0.5
 #: The prompts count as having equally many seeds if at most this share of the pairs is absent.
 MAX_ABSENT_SHARE = 0.1
+NO_SUBJECT = "too few of the base's clips have a subject that moves"
 WITH_BLACK_IMAGES = "prompts whose values include black images"
 
 
@@ -354,17 +358,44 @@ class AlignedResults:
 
     # Which metrics can be compared
 
-    def availability(self, metric: str) -> Availability:
-        """Return which side has a metric, and whether it can be judged. That is worked out once for each metric."""
-        if metric not in self._availability_by_metric:
-            self._availability_by_metric[metric] = availability_of(
-                metric, self.base, self.student, self.waived_networks
-            )
-        return self._availability_by_metric[metric]
+    def comparability(self, metric: str) -> Comparability:
+        """Return whether a metric can be judged, and if not, why."""
+        student = self.student.record(metric)
+        if student.status not in ("measured", "unusable", "lost") and spec(metric).network in self.waived_networks:
+            student = replace(student, status="waived")
+        return compare_records(metric, self.base.record(metric), student)
 
-    @cached_property
-    def _availability_by_metric(self) -> dict[str, Availability]:
-        return {}
+    def both_have(self, metric: str) -> bool:
+        return self.base.has(metric) and self.student.has(metric)
+
+    def is_subject_motion(self, metric: str) -> bool:
+        """Return whether this is pdmd's own metric of the subject's motion, and both sides have it."""
+        is_built_in = (
+            parse_name(metric).quantity == SUBJECT_MOTION and self.student.record(metric).defined_by != "option"
+        )
+        return is_built_in and self.both_have(metric)
+
+    def definition(self, metric: str) -> MetricRecord:
+        """Return the record whose `scale` and `max_margin` apply: the student's, the base's, or else today's."""
+        for record in self.student.record(metric), self.base.record(metric):
+            if record.version:
+                return record
+        return missing_record(metric, "absent", is_from_option=False)
+
+    def why_incomparable(self, metric: str) -> str:
+        """Return why the two sides' values of a user's metric must not be compared, with the remedy; or else ""."""
+        if self.both_have(metric) and lacked_prompts([self.base, self.student], metric):
+            return f"it reads the prompt, which is not known; {NAME_THE_PROMPTS}"
+        comparability = self.comparability(metric)
+        if comparability.cause is not Cause.OTHER_CODE:
+            return ""
+        return f"{comparability.reason}; {advice_to_measure_again(self.base, self.student.record(metric).code)}"
+
+    def why_unpaired(self, metric: str) -> str:
+        """Return why a metric that both sides have may end up without a pair of values; "" for most metrics."""
+        if self.is_subject_motion(metric):
+            return NO_SUBJECT
+        return "too few samples" if metric in CONTENT and self.both_have(metric) else ""
 
 
 def clip_id(prompt: str, seed: str) -> str:

@@ -18,7 +18,7 @@ from ...samples.matching.pairing import joint_table, paired_before
 from ...samples.record import GenerationRecord
 from .aligned_results import AlignedResults
 from .pair_checks import check_formats, check_pairs, format_pairs, formats_of
-from .same_measuring import check_estimators, check_metrics
+from .same_measuring import check_measuring
 from .same_sampling import check_averaged_formats, check_prompt_files, check_prompt_texts, check_settings
 
 
@@ -53,8 +53,7 @@ def check_comparable(
     check_formats(format_pairs(results.pairs, formats), (base.home, student.home))
 
     # Check how they were measured. This comes last, since samples of another size get another estimator too.
-    check_metrics(base, student)
-    check_estimators(base, student)
+    check_measuring(base, student)
     return results
 
 
@@ -119,7 +118,5 @@ def _without_replaced_metrics(saved: SavedResult, other: SavedResult) -> SavedRe
     The two metrics share only their name, so their values must not be compared.
     """
     replaced = custom_names(other.result) - custom_names(saved.result)
-    if not replaced:
-        return saved
-    metrics = tuple(metric for metric in saved.result.metrics if metric.quantity not in replaced)
-    return replace(saved, result=replace(saved.result, metrics=metrics))
+    names = [metric.name for metric in saved.result.metrics if metric.quantity in replaced]
+    return replace(saved, result=saved.result.without(names)) if names else saved

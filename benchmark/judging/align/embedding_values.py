@@ -27,7 +27,6 @@ from ...results.saved import SavedResult
 from ..corrections import Rule
 from ..paired_values import PairedValues
 from .aligned_results import AlignedResults
-from .availability import embeddings_file
 from .corrected_values import corrected
 from .paired_embeddings import MIN_CONTENT_PROMPTS, content_embeddings, load_embeddings
 
@@ -88,5 +87,5 @@ def _check_same_run(saved: SavedResult, vectors: Embeddings, ids: Sequence[str],
     for prompt, value in zip(ids, stored, strict=True):
         if prompt in vectors and math.isclose(likeness(vectors[prompt], vectors[prompt]), value, abs_tol=ROUNDING):
             continue
-        file = embeddings_file(saved, LIKENESS)
+        file = saved.embeddings_file(LIKENESS)
         raise UserError(f"{file} and the values of prompt {prompt} beside it are from different runs")

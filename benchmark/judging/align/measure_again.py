@@ -21,16 +21,19 @@ from pdmd.io.console.progress import no_progress
 from ... import features
 from ...features.dis import dis_version
 from ...features.estimators import LACK_OF_MEMORY, RAFT
+from ...features.known_weights import weights_of
 from ...features.weights import can_run
 from ...features.weights_sources import SOURCES
+from ...metric_record import measured_record
 from ...metrics.reserved_names import displaced_column
 from ...metrics.table import parse_name, plain_title, spec
-from ...results.judging import JUDGING, STATISTICS, judging_record, names_of_user_metrics
+from ...results.judging import names_of_user_metrics
 from ...results.saved import SavedResult
-from ...results.schema import Metric, Missing
+from ...results.schema import RECORDS, STATISTICS, Metric, Missing, Result
 from ...samples.frame_format import size_of
 from ...samples.sample_folder import SampleFolder
 from ...score import one_pass
+from ...scoring.blank_frames import GUARD_VERSION
 from ...scoring.cache import STATISTICS_VERSION
 from ...scoring.items import PromptScore, fact_cells
 from ...scoring.means import average, averaged_prompts
@@ -38,8 +41,8 @@ from ...scoring.raft_time import flops_of_folder, raft_time
 from ...scoring.scorer import Scorer
 from ...suites import DIVERSITY, get_suite
 from .aligned_results import AlignedResults
-from .estimators import flow_of, networks_behind, weights_of
-from .versions import is_current, other_versions
+from .comparability import Cause, compare_records
+from .estimators import flow_of, networks_behind
 
 
 @dataclass(frozen=True)
@@ -69,6 +72,22 @@ def with_same_versions(results: AlignedResults, options: NetworkOptions) -> Alig
     return replace(results, base=base, student=student, other_versions=differing, why_not_measured_again=reason)
 
 
+def other_versions(base: Result, student: Result) -> tuple[str, ...]:
+    """Return the measurements for which the two results record different versions."""
+    differing = []
+    for name, record in base.records.items():
+        if compare_records(name, record, student.record(name)).cause is Cause.OTHER_VERSION:
+            differing.append(name)
+    return tuple(differing)
+
+
+def is_current(result: Result, measurement: str) -> bool:
+    """Return whether a result has the version of a measurement that pdmd computes."""
+    record = result.record(measurement)
+    version = STATISTICS_VERSION if measurement == STATISTICS else spec(measurement).version
+    return record.version == str(version) and record.guard_version in ("", str(GUARD_VERSION))
+
+
 def _both_measured_again(results: AlignedResults, differing: Sequence[str], options: NetworkOptions) -> AlignedResults:
     """Return the results with today's version of the `differing` measurements. Raises UserError if that fails."""
     outdated_in_base = [name for name in differing if not is_current(results.base.result, name)]
@@ -82,8 +101,7 @@ def _both_measured_again(results: AlignedResults, differing: Sequence[str], opti
 
 def _without(saved: SavedResult, measurements: Sequence[str]) -> SavedResult:
     """Return a copy without these metrics. As in every changed copy, `stored` keeps the result as it is on disk."""
-    metrics = tuple(metric for metric in saved.result.metrics if metric.name not in measurements)
-    return replace(saved, result=replace(saved.result, metrics=metrics), stored=saved.stored or saved)
+    return replace(saved, result=saved.result.without(measurements), stored=saved.stored or saved)
 
 
 def _check_samples(saved: SavedResult) -> None:
@@ -197,11 +215,13 @@ def titles_of(measurements: Sequence[str]) -> list[str]:
 
 
 def _with_means(saved: SavedResult, means: Sequence[Metric], estimators: Mapping[str, Any]) -> SavedResult:
-    """Return `saved` with these metrics' means, and with their versions and `estimators` in its provenance."""
+    """Return `saved` with these metrics' means, and with their records and `estimators` in its provenance."""
     result = saved.result
     metrics = {metric.name: metric for metric in (*result.metrics, *means)}
-    judging = {**result.provenance.get(JUDGING, {}), **judging_record(means)[JUDGING]}
-    provenance = {**result.provenance, **estimators, JUDGING: judging, STATISTICS: str(STATISTICS_VERSION)}
+    records = dict(result.provenance[RECORDS])
+    for mean in means:
+        records[mean.name] = measured_record(mean.name, spec(mean.name), mean.estimator, estimators).as_json()
+    provenance = {**result.provenance, **estimators, RECORDS: records, STATISTICS: str(STATISTICS_VERSION)}
     result = replace(result, metrics=tuple(metrics.values()), provenance=provenance)
     return replace(saved, result=result, stored=saved.stored or saved)
 

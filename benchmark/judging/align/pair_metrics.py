@@ -29,7 +29,6 @@ from ...metrics.table import (
     SIMILARITY,
     spec,
 )
-from ...results.judging import is_custom, judging_of
 from ...results.saved import Key, key_of
 from ...results.stored_user_metrics import user_metrics_of
 from ...results.values import corrected_for_blank, prompt_means
@@ -37,6 +36,7 @@ from ...results.values import values as stored_values
 from ..corrections import Rule
 from ..paired_values import PairedValues
 from .aligned_results import WITH_BLACK_IMAGES, AlignedResults
+from .comparability import Answer
 from .corrected_values import corrected
 from .embedding_values import pair_content, pair_likeness
 from .sample_statistics import contrast_gain, statistic_by_prompt
@@ -61,16 +61,16 @@ def pair_all(results: AlignedResults) -> list[PairedValues]:
     paired = [pair_stored(results, metric) for metric in shared]
 
     # These metrics are not stored, but computed from the embeddings of both results.
-    if results.availability("content").in_both:
+    if results.both_have("content"):
         paired += pair_content(results)
-    if results.availability(LIKENESS).in_both:
+    if results.both_have(LIKENESS):
         paired.append(pair_likeness(results, pair_values(results, SIMILARITY)))
     return [_without_diversity_of_noise(values, results) for values in paired]
 
 
 def pair_stored(results: AlignedResults, metric: str) -> PairedValues:
     """Return the paired values of a metric that both results have stored."""
-    is_built_in_sharpness = metric == SHARPNESS and not is_custom(results.base.result, SHARPNESS)
+    is_built_in_sharpness = metric == SHARPNESS and not results.base.record(SHARPNESS).is_custom
     if metric == PICTURES_ALIKE or is_built_in_sharpness:
         return pair_over_shared_samples(results, metric)
     if metric == "factor_diversity":  # the entropy of what a toy model's samples show
@@ -100,9 +100,8 @@ def pair_values(results: AlignedResults, metric: str, recomputed: Set[str] = fro
     # Decide whether the values are too incomplete to be judged.
     user_spec = user_metrics_of(results.student.result).get(metric)
     gaps, left_out = explain_missing_values(results, metric, base_column, student_column, user_spec)
-    availability = results.availability(metric)
-    problem = availability.why_incomparable or why_gate_fails(results, gaps, shared)
-    if availability.has_other_code:  # values from different code are not paired at all
+    problem = results.why_incomparable(metric) or why_gate_fails(results, gaps, shared)
+    if results.comparability(metric).answer is not Answer.JUDGE:  # values from different code are not paired at all
         ids = ()
 
     base_metric = results.base.result.metric(metric)
@@ -115,7 +114,7 @@ def pair_values(results: AlignedResults, metric: str, recomputed: Set[str] = fro
         ids=ids,
         unit=base_metric.unit,
         problem=problem,
-        scale_name=judging_of(metric, results.base.result, results.student.result).scale,
+        scale_name=results.definition(metric).scale,
         left_out=tuple(left_out),
         user_spec=user_spec,
     )
@@ -129,7 +128,7 @@ def pair_values(results: AlignedResults, metric: str, recomputed: Set[str] = fro
     paired = corrected(stored, without_blank, Rule.BLANK_FRAMES, note_on_blank_frames(results))
 
     # Leave out the unusable pairs. A user's metric is judged on all samples.
-    if is_custom(results.base.result, metric):
+    if results.base.record(metric).is_custom:
         return paired
     usable = _without_black_images(paired, results)
     usable = _without_ruined_base(usable, base_values, student_values, results, recomputed)

@@ -11,7 +11,6 @@ from ...results import embeddings
 from ...results.embeddings import Embeddings
 from ...results.saved import Key, SavedResult, key_of
 from .aligned_results import AlignedResults
-from .availability import embeddings_file, has_dinov2
 
 MIN_CONTENT_PROMPTS = 3  # what is computed from DINOv2's embeddings compares prompts with each other
 
@@ -22,7 +21,7 @@ def content_embeddings(results: AlignedResults, skipped: Set[Key] | None = None)
     They cover the samples that both sides can read, without the `skipped` ones. By default, those are the pairs with a
     black image or a ruined base. Both are empty if either result has no embeddings.
     """
-    if not (has_dinov2(results.base) and has_dinov2(results.student)):
+    if not all(saved.embeddings_file(CONTENT[0]).is_file() for saved in (results.base, results.student)):
         return {}, {}
     skipped = results.skipped_pairs if skipped is None else skipped
     sides = []
@@ -52,7 +51,7 @@ def load_embeddings(saved: SavedResult, metric: str) -> Embeddings:
     """
     new_prompts = {stored_prompt: prompt for (stored_prompt, _), (prompt, _) in saved.renamed.items()}
     vectors: Embeddings = {}
-    for stored_prompt, by_seed in embeddings.load(embeddings_file(saved, metric)).items():
+    for stored_prompt, by_seed in embeddings.load(saved.embeddings_file(metric)).items():
         for stored_seed, vector in by_seed.items():
             stored_key = stored_prompt, str(stored_seed)
             if stored_key in saved.renamed:

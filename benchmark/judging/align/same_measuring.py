@@ -7,80 +7,43 @@ a different version of a metric is left to measure_again.py.
 
 import os
 import shlex
-from collections.abc import Mapping
 
 from pdmd.io.files import relative_path
 
 from ...features.estimators import RAFT
 from ...features.weights_sources import SOURCES
-from ...metrics.table import FLOW, parse_name, spec
+from ...metrics.table import for_each_estimator, spec
 from ...results.saved import SavedResult
-from ...results.schema import Metric, Result, media_folder
-from ...results.stored_user_metrics import advice_to_measure_again, user_metrics_of
-from ...results.values import GUARD_KEY
-from .estimators import VERSION_KEYS, estimator_versions, flow_of, weights_of
+from ...results.schema import media_folder
+from ...results.stored_user_metrics import advice_to_measure_again
+from .comparability import compare_records
+from .estimators import flow_of
 from .pair_checks import not_comparable
-from .versions import other_versions
 
-#: The keys of an estimator's provenance that may differ: the device, the paths of its weights, and the rule for blank
-#: frames, which is a part of the metrics' versions. The weights themselves are compared by the key "sha256".
-INCIDENTAL_KEYS = ("device", "weights", "trunk_weights", GUARD_KEY)
 USE_SAME_WEIGHTS = "benchmark the student again, and name the base's file with --weights"
 
 
-def check_metrics(base: SavedResult, student: SavedResult) -> None:
+def check_measuring(base: SavedResult, student: SavedResult) -> None:
     """Raise UserError if a metric that both results have differs in its unit, its direction or its estimator."""
-    skipped = other_versions(base.result, student.result)
-    for metric in base.result.metrics:
-        name, other = metric.name, student.result.metric(metric.name)
-        if other is None or name in skipped:
-            continue
-        advice = advice_to_measure_again(base) if name in user_metrics_of(student.result) else ""
-        if metric.unit != other.unit:
-            raise not_comparable(f"unit of {name}", metric.unit, other.unit, base, student, advice)
-        if metric.direction != other.direction:
-            raise not_comparable(f"direction of {name}", metric.direction, other.direction, base, student, advice)
-        in_base, in_student = _without_versions(metric, base.result), _without_versions(other, student.result)
-        if in_base != in_student:
-            raise not_comparable(
-                f"estimator of {name}", in_base, in_student, base, student, _advice(name, base, student)
-            )
+    for metric, in_base in base.result.records.items():
+        for name in for_each_estimator(metric):  # a metric of the flow has another name with another estimator
+            difference = compare_records(metric, in_base, student.result.record(name)).difference
+            if difference:
+                fact, base_value, student_value = difference
+                advice = _advice(metric, base, student)
+                raise not_comparable(f"{fact} of {metric}", base_value, student_value, base, student, advice)
 
 
-def check_estimators(base: SavedResult, student: SavedResult) -> None:
-    """Raise UserError if the results record different things about a network or an algorithm that measured both."""
-    skipped = other_versions(base.result, student.result)
-    # Each estimator has a record such as {"name": "raft_large", "sha256": "...", "device": "cuda"}.
-    for name, in_base in base.result.measured.estimators.items():
-        in_student = student.result.provenance.get(name)
-        if not isinstance(in_student, Mapping) or name in skipped:
-            continue
-        keys = (in_base.keys() | in_student.keys()) - {*INCIDENTAL_KEYS, *VERSION_KEYS}
-        if weights_of(in_base) == weights_of(in_student):  # different files can hold the same weights
-            keys.discard("sha256")
-        for key in sorted(keys, key=lambda key: (key != "name", key)):  # another name explains any other difference
-            if in_base.get(key) != in_student.get(key):
-                subject, advice = f"{key} of the {name} estimator", _advice(name, base, student)
-                raise not_comparable(subject, in_base.get(key), in_student.get(key), base, student, advice)
-
-
-def _without_versions(metric: Metric, result: Result) -> str:
-    """Return the name of a metric's estimator, without the versions of libraries that the name may contain."""
-    text = metric.estimator
-    for version in estimator_versions(result).values():
-        text = text.replace(version, "")
-    return text
-
-
-def _advice(name: str, base: SavedResult, student: SavedResult) -> str:
-    """Return what to do if the estimator of a metric differs, or "" if there is no advice. `name` may also be "flow",
-    the estimator of optical flow."""
-    if name == "flow" or parse_name(name).quantity == FLOW:
-        flow = flow_of(base)
-        if flow == flow_of(student) == RAFT:
-            return USE_SAME_WEIGHTS
-        return _advice_to_remeasure_flow(student, base, flow) if flow else ""
-    return USE_SAME_WEIGHTS if spec(name).network in SOURCES and not spec(name).of_flow else ""
+def _advice(metric: str, base: SavedResult, student: SavedResult) -> str:
+    """Return how to measure a metric alike on both sides, or "" if there is no advice."""
+    if student.record(metric).defined_by == "option":
+        return advice_to_measure_again(base)
+    if not spec(metric).of_flow:
+        return USE_SAME_WEIGHTS if spec(metric).network in SOURCES else ""
+    flow = flow_of(base)
+    if flow == flow_of(student) == RAFT:
+        return USE_SAME_WEIGHTS
+    return _advice_to_remeasure_flow(student, base, flow) if flow else ""
 
 
 def _advice_to_remeasure_flow(student: SavedResult, base: SavedResult, flow: str) -> str:

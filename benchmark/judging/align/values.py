@@ -28,6 +28,7 @@ from .equal_noise import under_equal_noise
 from .measure_again import NO_OPTIONS, NetworkOptions, with_same_versions
 from .notes import background_of, notes_on
 from .pair_metrics import pair_all, pair_stored
+from .same_measuring import check_measuring
 from .subjects import compared_subject_motion
 
 
@@ -76,6 +77,7 @@ def align_saved(
     """
     results = replace(check_comparable(base, student, same_noise, by_prompt), waived_networks=options.waived)
     results = with_same_versions(results, options)
+    check_measuring(results.base, results.student)  # also what has just been measured again
     all_values, noise_notes = _corrected_values(pair_all(results), results)
     if results.is_over_seeds:
         clips = values_by_clip(results, [values.metric for values in all_values if not values.problem])
@@ -131,7 +133,7 @@ def _corrected_values(stored: Sequence[PairedValues], results: AlignedResults) -
             all_values.append(corrected(values, replace(values, has_floor=True), Rule.FLOOR, ON_FLOOR))
         elif values.quantity == "steadiness":
             all_values.append(_without_slow_drift(values, results))
-        elif not results.availability(values.metric).is_subject_motion:
+        elif not results.is_subject_motion(values.metric):
             all_values.append(values)
         elif subjects := compared_subject_motion(_with_measured_means(values), results):
             all_values.append(subjects)

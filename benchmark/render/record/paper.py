@@ -46,8 +46,7 @@ def how_to_run(result: Result) -> str:
 
 def _lacking_metrics(result: Result) -> list[str]:
     """Return the paper's metrics that did not run, for want of their networks or because DIS measured them."""
-    causes = causes_of(result)
-    without_network = *causes.no_weights, *causes.failed_network
+    without_network = [name for name in STAND_INS if result.record(name).status in ("not asked", "unavailable")]
     return [name for name in STAND_INS if result.metric(name_by_dis(name)) or name in without_network]
 
 

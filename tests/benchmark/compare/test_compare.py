@@ -177,7 +177,7 @@ def test_prompt_values_come_from_prompts_csv_where_it_has_them(tmp_path) -> None
         (put("generation", "prompts", "n"), 10, ("number of prompts", str(N), "10")),
         (put("generation", "media", "fps"), "24", ("frames a second", "8", "24")),
         (put("generation", "media", "video"), {"codec": "vp9"}, ("codec", "libx264", "vp9")),
-        (put("provenance", "flow", "sha256"), "aa", ("sha256 of the flow estimator", "null", "aa")),
+        (put("provenance", "flow", "sha256"), "aa", ("checkpoint of optical_flow_dis", "null", "aa")),
         (put("metrics", "1", "estimator"), "RAFT", ("estimator of optical_flow_dis", "estimator of", "RAFT")),
         (put("metrics", "1", "direction"), "lower", ("direction of optical_flow_dis", "higher", "lower")),
     ],

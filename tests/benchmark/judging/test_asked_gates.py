@@ -11,10 +11,11 @@ from hypothesis import strategies as st
 
 import pdmd
 from pdmd.benchmark.metrics.common.spec import MetricSpec
-from pdmd.benchmark.results.stored_user_metrics import NAME_THE_PROMPTS, USER_CODE
+from pdmd.benchmark.results.stored_user_metrics import NAME_THE_PROMPTS
 from pdmd.errors import UserError
 from pdmd.media import write_video
 from tests.support import wording
+from tests.support.older_results import as_of_0_18
 from tests.support.wording import pattern, says
 
 SOURCE = """
@@ -102,7 +103,8 @@ def test_results_of_0_11_are_judged_by_what_they_recorded(results: Path, tmp_pat
     for name in "same", "reworded", "plain":
         file = shutil.copytree(results / name / "clips", tmp_path / name) / "result.json"
         content = json.loads(file.read_text())
-        del content["provenance"][USER_CODE], content["provenance"]["statistics"]
+        provenance = as_of_0_18(content)
+        del provenance["user_metric_code"], provenance["statistics"]
         file.write_text(json.dumps(content))
     assert pdmd.compare(tmp_path / "same", results / "same" / "clips").statuses["glow"] == "passed"
     edited = pdmd.compare(tmp_path / "reworded", results / "same" / "clips")

@@ -25,6 +25,7 @@ from pdmd.benchmark.results.schema import Result, load
 from pdmd.benchmark.samples.rounds import Round
 from pdmd.media import read_video, write_png
 from tests.support import wording
+from tests.support.embeddings import record_as_embedded
 from tests.support.read_folders import images_in
 from tests.support.wording import says
 
@@ -220,12 +221,10 @@ def test_a_baseline_without_sharpness_passes_and_says_so() -> None:
 def test_embeddings_that_the_base_lacks_are_waived_unless_it_has_lost_them() -> None:
     compare()
     embeddings.save({"cat": {0: np.ones(4)}}, Path("out/student", embeddings.DINOV2))
+    record_as_embedded(Path("out/student"))
     assert not compare(*RESULTS).caveats
 
-    file = Path("out/base/result.json")
-    content = json.loads(file.read_text())
-    content["provenance"]["content"] = {"name": "dinov2"}
-    file.write_text(json.dumps(content))
+    record_as_embedded(Path("out/base"))
     comparison = compare(*RESULTS)
     assert not comparison.passed
     assert [embeddings.DINOV2 in check.text for check in comparison.lost_parts] == [True]

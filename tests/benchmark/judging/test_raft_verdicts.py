@@ -17,6 +17,7 @@ from pdmd.benchmark.scoring import blank_frames, scorer
 from pdmd.media.writing import LOSSLESS, write_video
 from tests.support.blank_clips import NOISE_CLIPS
 from tests.support.known_flow import FPS, HEIGHT, WIDTH, TrackingShot, TrueFlow
+from tests.support.older_results import as_of_0_18
 
 FOLLOWED = TrackingShot(contrast=0.15)
 SLOW = replace(FOLLOWED, speed=1.0)
@@ -58,7 +59,7 @@ class Bench:
             patch.setattr(scorer, "flow_provenance", lambda estimator: estimator.provenance())
             folder = self.measure(clips)
         result = json.loads((folder / "result.json").read_text())
-        del result["provenance"]["statistics"]
+        del as_of_0_18(result)["statistics"]
         result["provenance"]["judging"]["subject_motion"]["version"] = "1"
         (folder / "result.json").write_text(json.dumps(result))
         return folder

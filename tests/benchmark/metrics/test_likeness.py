@@ -34,6 +34,7 @@ from pdmd.benchmark.suites import get_suite, load_prompts
 from pdmd.errors import UserError
 from pdmd.io.csv_file import csv_text
 from pdmd.media import write_png
+from tests.support.embeddings import record_as_embedded
 from tests.support.measured import measure
 
 SUITE = get_suite("diversity")
@@ -96,6 +97,7 @@ def results(tmp_path_factory, make_renderer) -> dict[str, Path]:
         generate(Generation(SUITE, PROMPTS, model), out / model.name)
         measure(read_media(out / model.name, "diversity"), scorer, out / model.name, reports=False)
         shutil.copy(out / model.name / embeddings.DINOV3, out / model.name / embeddings.DINOV2)
+        record_as_embedded(out / model.name)
     return {model.name: out / model.name for model in models}
 
 

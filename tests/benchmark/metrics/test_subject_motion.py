@@ -9,7 +9,7 @@ import pytest
 
 import pdmd
 from pdmd.benchmark.features.dis import Dis
-from pdmd.benchmark.judging.align.availability import NO_SUBJECT
+from pdmd.benchmark.judging.align.aligned_results import NO_SUBJECT
 from pdmd.benchmark.judging.comparison import Comparison
 from pdmd.benchmark.scoring.single_metric import subject_motion
 from pdmd.benchmark.suites import MOTION, SUITES

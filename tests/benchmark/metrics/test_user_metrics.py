@@ -28,6 +28,7 @@ from pdmd.cli import app
 from pdmd.errors import UserError
 from pdmd.media import read_video, write_video
 from tests.acceptance.manual import ROOT, documented_code
+from tests.support.older_results import as_of_0_18
 
 FILE = Path("my_metrics.py")
 REDNESS, EXPOSURE = f"{FILE}:redness", f"{FILE}:exposure"
@@ -359,7 +360,8 @@ def test_an_edit_does_not_pass_against_a_result_of_0_11(scale: str) -> None:
     """Such a result cannot tell a comment from a new scale, which may hide a loss of any size."""
     compared(EXPOSURE, out="earlier")
     content = json.loads(Path("earlier/base/result.json").read_text())
-    del content["provenance"]["user_metric_code"], content["provenance"]["statistics"]
+    provenance = as_of_0_18(content)
+    del provenance["user_metric_code"], provenance["statistics"]
     Path("earlier/base/result.json").write_text(json.dumps(content))
     FILE.write_text(FILE.read_text().replace("/ 255", scale))
     comparison = pdmd.compare("earlier/base", "student", metrics=[EXPOSURE], quiet=True)

@@ -12,7 +12,7 @@ import torch
 
 import pdmd
 from pdmd.benchmark.features import raft, weights, weights_sources
-from pdmd.benchmark.judging.align.estimators import weights_of
+from pdmd.benchmark.features.known_weights import weights_of
 from pdmd.benchmark.results.schema import load
 from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.suites import get_suite

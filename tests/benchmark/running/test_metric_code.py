@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from pdmd.benchmark.results.stored_user_metrics import MetricCode
+from pdmd.benchmark.metric_record import MetricCode
 from pdmd.benchmark.running.metric_code import code_in_file, code_in_memory
 
 SOURCE = """

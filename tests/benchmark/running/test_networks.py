@@ -19,6 +19,7 @@ from pdmd.benchmark.suites import get_suite
 from pdmd.errors import UserError
 from pdmd.media import write_png, write_video
 from tests.support.film_clips import film
+from tests.support.older_results import as_of_0_18
 from tests.support.optional_networks import stand_ins_that_fail
 
 pytestmark = pytest.mark.usefixtures("usual_networks")
@@ -110,7 +111,7 @@ def test_what_a_stored_base_lacks_is_waived(failing, capfd) -> None:
     pdmd.compare("base", "student", out="earlier")
     file = Path("earlier/base/result.json")
     result = json.loads(file.read_text())
-    del result["provenance"]["causes"]["unavailable"]
+    del as_of_0_18(result)["causes"]["unavailable"]
     file.write_text(json.dumps(result))
     capfd.readouterr()
     comparison = pdmd.compare(file, "student")

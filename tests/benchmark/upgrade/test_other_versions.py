@@ -13,7 +13,9 @@ import pytest
 import pdmd
 from pdmd.benchmark.judging.comparison import Comparison
 from pdmd.benchmark.judging.evidence import NotJudged
+from pdmd.benchmark.results.saved import read_saved
 from tests.support.known_flow import TrackingShot, TrueFlow
+from tests.support.older_results import as_of_0_18
 
 pytestmark = pytest.mark.integration
 
@@ -39,7 +41,7 @@ def store_as(release: str, folder: str, lacking: Collection[str]) -> None:
         writer.writeheader()
         writer.writerows(rows)
     result = json.loads(file.read_text())
-    provenance = result["provenance"]
+    provenance = as_of_0_18(result)
     del provenance["statistics"]
     provenance["packages"]["pdmd"] = release
     provenance["judging"] = {name: entry for name, entry in provenance["judging"].items() if name not in lacking}
@@ -69,6 +71,16 @@ def test_the_old_side_is_measured_again_and_its_files_stay(side: str) -> None:
     changes = {change.metric: change.change for change in comparison.changes}
     assert changes == pytest.approx({change.metric: change.change for change in expected.changes})
     assert {file: file.read_bytes() for file in stored} == stored
+
+
+def test_a_result_of_0_18_gets_the_records_that_a_benchmark_stores() -> None:
+    file = Path("out/base/result.json")
+    content = json.loads(file.read_text())
+    stored = content["provenance"]["judging"]
+    assert {record["status"] for record in stored.values()} == {"measured", "not asked", "waived", "inapplicable"}
+    as_of_0_18(content)
+    file.write_text(json.dumps(content))
+    assert read_saved(file).result.provenance["judging"] == stored
 
 
 def test_without_its_samples_the_advice_leads_to_a_pass(cli) -> None:

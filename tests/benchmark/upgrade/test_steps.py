@@ -7,13 +7,14 @@ from typing import Any
 
 import pytest
 
-from pdmd.benchmark.judging.align.versions import other_versions, version_in
+from pdmd.benchmark.judging.align.measure_again import other_versions
 from pdmd.benchmark.judging.gate_files import parse_gates
+from pdmd.benchmark.metric_record import MetricCode
 from pdmd.benchmark.metrics.table import spec
 from pdmd.benchmark.results import schema
 from pdmd.benchmark.results.causes import Causes, causes_of
 from pdmd.benchmark.results.schema import Metric, Missing, Result
-from pdmd.benchmark.upgrade import results, samples, versions
+from pdmd.benchmark.upgrade import records, results, samples
 from pdmd.teachers.interface import AS_PIPELINE
 
 IMAGE = {"frames": "1", "grey_spread": "9", "layout_correlation": "0.5"}
@@ -33,9 +34,10 @@ def opened(**fields: Any) -> Result:
 
 
 def of_release(release: str, metrics: list[Metric], row: dict = CLIP, prompts: tuple = (), **provenance: Any) -> Result:
-    provenance = versions.upgraded({"packages": {"pdmd": release}, **provenance}, metrics, [row], prompts)
-    assert versions.upgraded(provenance, metrics, [row], prompts) == provenance
-    return Result(1, "motion", "a", {}, provenance, 1, tuple(metrics), (), {})
+    stored = Result(1, "motion", "a", {}, {"packages": {"pdmd": release}, **provenance}, 1, tuple(metrics), (), {})
+    result = replace(stored, provenance=records.upgraded(stored, [row], prompts))
+    assert records.upgraded(result, [row], prompts) == result.provenance
+    return result
 
 
 def judging(**version_of: str) -> dict[str, Any]:
@@ -64,6 +66,25 @@ def test_sentences_become_causes() -> None:
     assert causes_of(result) == Causes(("lpips",), ("content",), ("sharpness",), ("grid.png",), True)
 
 
+@pytest.mark.parametrize(
+    ("name", "causes", "status"),
+    [
+        ("lpips", {"no_weights": ["lpips"]}, "not asked"),
+        ("lpips", {"without": ["lpips"]}, "waived"),
+        ("lpips", {"failed_network": ["lpips"], "unavailable": ["lpips_trunk"]}, "unavailable"),
+        ("lpips", {"failed_network": ["lpips"]}, "not asked"),  # as 0.17.0 stored it, whose failures needed no waiver
+        ("lpips", {"unusable_files": ["lpips"]}, "unusable"),
+        ("lpips", {}, "inapplicable"),
+        ("optical_flow", {"no_weights": ["optical_flow"], "flow_chosen_by": "option"}, "waived"),
+        ("optical_flow", {"no_weights": ["optical_flow"], "flow_chosen_by": "base"}, "not asked"),
+    ],
+)
+def test_the_cause_of_a_missing_metric_becomes_its_status(name: str, causes: dict, status: str) -> None:
+    stored = Result(1, "motion", "a", {}, {"causes": causes}, 1, (), (Missing(name, "why", "none"),), {})
+    record = replace(stored, provenance=records.upgraded(stored)).record(name)
+    assert (record.status, record.reason) == (status, "why")
+
+
 def test_rounded_seeds_of_embeddings_become_positions() -> None:
     assert results.seeds_of_embeddings(["a", "a", "b"], [1e19, 1e19, 3.0]) == [0, 1, 0]
     assert results.seeds_of_embeddings(["a", "a"], ["7", str(2**64)]) == [7, 2**64]
@@ -72,7 +93,7 @@ def test_rounded_seeds_of_embeddings_become_positions() -> None:
 def test_a_result_without_versions_gets_those_of_its_time() -> None:
     scripts = replace(metric("sharpness"), unit="a script's unit")
     result = of_release("0.6.0", [metric("optical_flow_dis"), metric("fidelity"), scripts])
-    assert [version_in(result, metric.name) for metric in result.metrics] == ["2", "1", ""]
+    assert [result.record(metric.name).version for metric in result.metrics] == ["2", "1", ""]
 
 
 def test_a_diversity_that_includes_black_images_is_another_version() -> None:
@@ -92,7 +113,7 @@ def test_a_judge_s_wrong_checksum_is_never_compared() -> None:
 def test_a_user_s_metric_gets_the_record_of_its_code() -> None:
     stored = {"judging": judging(glow="c0de"), "user_metrics": {"glow": {}}}
     result = of_release("0.11.0", [metric("glow")], CLIP | {"glow": "1"}, ({"id": "a"},), **stored)
-    assert result.provenance["user_metric_code"] == {"glow": {"version": "c0de", "had_middle_frames": True}}
+    assert result.record("glow").code == MetricCode("c0de", had_middle_frames=True)
 
 
 def test_the_factors_of_pans_without_direction_and_speed_are_another_version() -> None:
@@ -114,9 +135,10 @@ def test_each_rule_for_blank_frames_is_a_version_of_the_flow() -> None:
     marked = CLIP | {"optical_flow_without_blank": "0"}
     flows, steadiness = set(), set()
     for row, record in (CLIP, RAFT), (marked, RAFT), (marked, RAFT | {"guard_version": 2}):
-        result = of_release("0.16.0", [], row, flow=record, judging=judging(optical_flow="2", steadiness="1"))
-        flows.add(version_in(result, "optical_flow"))
-        steadiness.add(version_in(result, "steadiness"))
+        metrics = [metric("optical_flow"), metric("steadiness")]
+        result = of_release("0.16.0", metrics, row, flow=record, judging=judging(optical_flow="2", steadiness="1"))
+        flows.add(result.record("optical_flow").guard_version)
+        steadiness.add(result.record("steadiness").guard_version)
     assert (len(flows), len(steadiness)) == (3, 1)
 
 
@@ -126,7 +148,7 @@ def test_each_rule_for_blank_frames_is_a_version_of_the_flow() -> None:
 )
 def test_the_columns_tell_the_version_of_the_statistics(row: dict, lacking: str, is_complete: bool) -> None:
     stored = {column: cell for column, cell in row.items() if column != lacking}
-    assert (version_in(of_release("0.14.0", [], stored), "statistics") == "5") == is_complete
+    assert (of_release("0.14.0", [], stored).record("statistics").version == "5") == is_complete
 
 
 def test_a_gates_file_may_still_say_without_fidelity() -> None:
