@@ -45,17 +45,15 @@ def write_report(result: Result, out: Path) -> None:
 def joint_report(
     results: Mapping[str, SavedResult],
     verdicts: Mapping[str, Verdict],
-    command: str = "",
     same_seed: Rule | None = None,
 ) -> Report:
     """Return the report of several results. `verdicts` are by label, like `results`.
 
-    `command` is the benchmark that has just made the results. With `same_seed`, each sample is also compared with the
-    base's from the same seed, by that rule.
+    With `same_seed`, each sample is also compared with the base's from the same seed, by that rule.
     """
     base = next(iter(results.values()))
     values = {label: _same_seed_values(base, results[label], same_seed) for label in verdicts} if same_seed else {}
-    return report_of(results, verdicts, command, values)
+    return report_of(results, verdicts, values)
 
 
 def _same_seed_values(base: SavedResult, student: SavedResult, rule: Rule) -> dict[str, SameSeedValue]:

@@ -83,7 +83,7 @@ def run_benchmark(request: Request) -> SuiteRun:
         with ordinary_modes():  # suspends the modes that a caller in Python may have set, such as autocast
             results = with_base_first(files_to_compare, request.base_file)
             verdicts = judge_all(results, gates, NetworkOptions(request.weights, request.device))
-            report = joint_report(results, verdicts, request.command, same_seed)
+            report = joint_report(results, verdicts, same_seed)
             write_joint_report(report, request.out)
     except UserError as error:
         log(f"no joint report: {error}")

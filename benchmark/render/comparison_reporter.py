@@ -76,7 +76,7 @@ class ComparisonReporter(Reporter[Comparison]):
         findings = statements(comparison, with_repeats=True) + statements_since_first(comparison, with_repeats=True)
         record: dict[str, Any] = {
             "failures": [finding.line(heading=finding.name) for finding in findings if finding.status == FAILED],
-            "next_step": next_step(comparison),
+            "next_step": next_step(comparison).text,
             "titles": {name: title(name) for name in (*comparison.scales, *comparison.statuses)},
             "answer": headline.finding or str(headline),
             **_as_json(comparison),

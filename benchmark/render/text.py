@@ -104,7 +104,7 @@ def _findings(report: Report, table: Table) -> Findings:
 def _markdown_of_student(student: Student) -> str:
     """Return the section on one of several students: its headline, its remarks, its next step and its table."""
     answers, rows = [student.headline, *student.remarks], [row.cells for row in student.rows]
-    return findings.markdown(Findings("", answers, HEAD, rows, legend="", notes=(), next_step=student.next_step))
+    return findings.markdown(Findings("", answers, HEAD, rows, legend="", notes=(), next_step=student.next_step.text))
 
 
 def _worst_prompts(student: Student) -> list[tuple[str, str]]:

@@ -13,13 +13,13 @@ from safetensors.torch import save_file
 
 import pdmd
 from pdmd.benchmark.features import weights, weights_file
-from pdmd.benchmark.render.wording.remedies import remedy
 from pdmd.benchmark.results.schema import load
 from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.suites import DIVERSITY, MOTION
 from pdmd.errors import UserError
 from pdmd.media import read_video, write_png, write_video
 from pdmd.sample import Guided
+from tests.support.advice import remedy
 from tests.support.hub import serving
 from tests.support.own_modules import images
 from tests.support.short_settings import FOUR_UPDATE_RUN, TINY_OPTIONS

@@ -11,7 +11,7 @@ Made-up samples      moving_squares, two_folders, panning_clips, moving_photogra
                      moving_subjects, blank_clips, exact_clips, embeddings, random_tensors
 Damaged samples      viewer_students (a student's artefacts), engine_faults (an engine's bugs)
 Results and reports  result_folders, measured, joint_reports, paired_names, added_metrics, html_pages, browser,
-                     measured_pans
+                     measured_pans, advice
 Metrics' networks    published_networks (random weights), stand_in_network, optional_networks, tiny_judge, fingerprints,
                      trained_weights
 Services             hub, github_action, trackers, wandb_server

@@ -14,6 +14,7 @@ In all three cases, `request.base_file` is the path of the base's result.json.
 All this is checked before the first sample is made, so that no run ends with results that cannot be judged.
 """
 
+import re
 import shlex
 from collections.abc import Mapping
 from dataclasses import replace
@@ -28,7 +29,6 @@ from ...judging.align.comparable import check_planned
 from ...judging.gate_files import default_gates, extended, read_gates, required_metrics
 from ...judging.guessed_base import Pace, check_guessed_base
 from ...metrics.table import parse_name
-from ...render.wording.more_samples import BENCH_COMMAND
 from ...results.saved import SavedResult, is_result, locate, read_saved
 from ...results.stored_user_metrics import advice_to_measure_again, option_for, user_metrics_of
 from ...running.request import Request, suite_in
@@ -168,7 +168,7 @@ def _how_to_measure_baseline(request: Request) -> str:
     seeds = len(request.suite.seeds)
     if request.suite.name in (MOTION.name, FIRST_FRAMES):
         seeds = max(seeds, BASELINE_SEEDS)
-    if not BENCH_COMMAND.match(request.command):  # a call from Python
+    if not re.match(r"(python -m )?pdmd(\.exe)? bench\b", request.command):  # a call from Python
         return f"measure it without a base{f' and with seeds={seeds}' if request.models else ''}, and run"
     words = []
     remaining = iter(shlex.split(request.command))

@@ -4,6 +4,7 @@ The "opening" is the group of samples right below the verdict. It shows the verd
 
 report_page.py   puts the page together: the verdict, the opening, the metrics, and the table of all prompts
 prompt_table.py  the rows and columns of that table
+prompts.py       the scenes that its rows open, and which of their samples are embedded
 scenes.py        a scene: all models' samples of one prompt. The opening is a scene, and each row opens one
 tiles.py         a tile: one sample in a scene, which is embedded in the page or linked to its file
 strips.py        the frames below the opening's clips, which show decay or what counts as a moving subject

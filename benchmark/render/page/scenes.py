@@ -25,7 +25,7 @@ from ..formats.embedded_media import MEDIA_BYTES
 from ..record.models import Model
 from ..record.worst import WorstFirst
 from . import strips
-from .tiles import MIN_SECONDS, PreviewSize, Row, Tile, TileMaker, is_tiny, preview_seconds
+from .tiles import Row, Tile, TileMaker, is_tiny, preview_seconds
 
 MAX_SEEDS = 16  # of a prompt
 OPENING_SEEDS, OPENING_SEEDS_IF_TINY = 4, 8  # the columns of a grid in the opening; toy models have tiny samples
@@ -130,40 +130,6 @@ def _opening_columns(models: Sequence[Model], order: WorstFirst, columns: Sequen
     shared = [column for column in columns if len(column) == len(columns[0])]
     shown = shared[: OPENING_SEEDS_IF_TINY if any(map(is_tiny, worst.values())) else OPENING_SEEDS]
     return shown if worst in shown else [*shown[:-1], worst]
-
-
-def first_scene_of(models: Sequence[Model], columns: Sequence[Column], maker: TileMaker, worst_left: int) -> Scene:
-    """Return the scene that a row of the table opens first. It gets previews of all its heavy samples, or of none.
-
-    The few worst prompts share what is left of the budgets, and `worst_left` says how many of them still need a scene,
-    including this one. A file that fits its share of the bytes is embedded whole, which takes no time. If there is no
-    time for previews, this scene may take all the bytes.
-
-    For all other prompts, `worst_left` is 0. They only get previews that are quick to make, of images and tiny clips.
-    """
-    rows = list(chain(*(column.values() for column in columns)))
-    is_quick = all(preview_seconds(row) == MIN_SECONDS for row in rows)
-    has_previews = (worst_left > 0 or is_quick) and maker.has_time_for(rows)
-    max_bytes = 0
-    if worst_left and rows:
-        shares = len(rows) * (worst_left if has_previews else 1)
-        max_bytes = maker.bytes_left * 3 // 4 // shares  # a data URL is a third larger than its file
-    return scene_of(models, columns, maker, max_bytes, preview="small" if has_previews else None)
-
-
-def scene_of(
-    models: Sequence[Model],
-    columns: Sequence[Column],
-    maker: TileMaker,
-    max_bytes: int = 0,
-    preview: PreviewSize | None = None,
-) -> Scene:
-    """Return the scene of these columns. By default, light files are embedded, and heavy files are only linked."""
-    tiles = {}
-    for model in models:
-        samples = [column.get(model.label) for column in columns]
-        tiles[model.label] = [maker.tile(model.saved, row, max_bytes, preview) if row else None for row in samples]
-    return Scene(tiles)
 
 
 def columns_of(models: Sequence[Model], prompt_id: str) -> Sequence[Column]:

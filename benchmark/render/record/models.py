@@ -12,7 +12,7 @@ from ...results.saved import SavedResult
 from ...results.schema import is_undistilled
 from ..wording.causes import cause_of, change_of
 from ..wording.headline import headline_of
-from ..wording.next_step import next_step
+from ..wording.next_step import NextStep, next_step
 from ..wording.remarks import remarks_of
 from ..wording.shares import changes_by_topic, main_change, noun_of, share_kept
 from ..wording.summary import further_findings, sensitivity_words
@@ -80,7 +80,7 @@ class Student(Model):
     status: str
     answer: str
     remarks: Sequence[str]
-    next_step: str
+    next_step: NextStep
     cause: Check | None
     main_change: Change | None
     rows: Sequence[Row]
@@ -125,11 +125,8 @@ def model_of(label: str, saved: SavedResult) -> Model:
     return Model(label, saved, artefacts_of(saved), *_descriptions(saved))
 
 
-def student_of(
-    label: str, saved: SavedResult, base: SavedResult, comparison: Comparison, refusal: str = "", command: str = ""
-) -> Student:
-    """Return the student with the result `saved`. `refusal` says why it has no verdict, if it has none, and `command`
-    is the benchmark that has just made the results."""
+def student_of(label: str, saved: SavedResult, base: SavedResult, comparison: Comparison, refusal: str = "") -> Student:
+    """Return the student with the result `saved`. `refusal` says why it has no verdict, if it has none."""
     base_ids = _ids_in_base(base, comparison)
     saved = _with_ids_of_base(saved, comparison, base_ids)
     return Student(
@@ -141,7 +138,7 @@ def student_of(
         status="" if refusal else comparison.verdict,
         answer=f"no verdict: {refusal}" if refusal else str(headline_of(comparison)),
         remarks=[] if refusal else [*remarks_of(comparison), *further_findings(comparison)],
-        next_step="" if refusal else next_step(comparison, command),
+        next_step=NextStep() if refusal else next_step(comparison),
         cause=cause_of(comparison),
         main_change=main_change(comparison),
         rows=rows_of(comparison),

@@ -15,7 +15,7 @@ from ...judging.gate_files import NON_INFERIOR
 from ...judging.paired_values import MIN_PROMPTS
 from ...metrics.table import FLOW
 from ...results.saved import SavedResult
-from ..wording.next_step import advised_seeds
+from ..wording.advice import Link
 from ..wording.numbers import counted, prompt_count, with_and
 from ..wording.remarks import reservations
 from ..wording.summary import further_findings
@@ -54,6 +54,7 @@ class Report:
     legend         one sentence on the table's intervals
     notes          what was left out or looks wrong, and what training has gained
     next_step      the one thing to do; empty if all students have passed
+    link           the section of the manual with further remedies, if the next step has one
     artefact_table how many of each model's samples have each visible artefact
     method         how to read the table, and how the models were compared; not for the screen
     ranked         the students from best to worst, without the undistilled teachers
@@ -70,6 +71,7 @@ class Report:
     legend: str
     notes: Sequence[str]
     next_step: str
+    link: Link | None
     artefact_table: Table
     method: Sequence[str]
     ranked: Sequence[Student]
@@ -88,19 +90,18 @@ class Report:
 def report_of(
     results: Mapping[str, SavedResult],
     verdicts: Mapping[str, Verdict] | None = None,
-    command: str = "",
     same_seed: Mapping[str, Mapping[str, SameSeedValue]] | None = None,
 ) -> Report:
     """Return the report of these results, the first of which is the base. All mappings are by label.
 
-    Each result with a verdict is a student. `command` is the benchmark that has just made the results, and `same_seed`
-    has each student's values from the option --same-seed, such as its PSNR to the base.
+    Each result with a verdict is a student. `same_seed` has each student's values from the option --same-seed, such as
+    its PSNR to the base.
     """
     base = next(iter(results.values()))
     models: list[Model] = []
     for label, saved in results.items():
         if verdict := (verdicts or {}).get(label):
-            student = student_of(label, saved, base, verdict.comparison, verdict.refusal, command)
+            student = student_of(label, saved, base, verdict.comparison, verdict.refusal)
             models.append(replace(student, same_seed=(same_seed or {}).get(label, {})))
         else:
             models.append(model_of(label, saved))
@@ -119,6 +120,7 @@ def _report(models: Sequence[Model]) -> Report:
     featured = [student for student in students if not student.is_undistilled] or students
     ranked, ranking = ranking_of(featured)
     table, screen_tables = tables_of(models, students)
+    next_step, link = _next_step(ranked)
     return Report(
         models=models,
         students=students,
@@ -128,7 +130,8 @@ def _report(models: Sequence[Model]) -> Report:
         screen_tables=screen_tables,
         legend=_legend(featured),
         notes=_notes(base, students, featured),
-        next_step=_next_step(ranked),
+        next_step=next_step,
+        link=link,
         artefact_table=table_of_artefacts(models),
         method=_method(students),
         ranked=ranked,
@@ -205,17 +208,17 @@ def _notes(base: Model, students: Sequence[Student], featured: Sequence[Student]
     return [*notes, EARLY_STOP] if any(student.saved.result.stopped_early for student in students) else notes
 
 
-def _next_step(ranked: Sequence[Student]) -> str:
+def _next_step(ranked: Sequence[Student]) -> tuple[str, Link | None]:
     """Return the advice for the best student that may still pass, or else for the best that has failed.
 
     One benchmark has one --seeds for all its models, so the student that needs the most seeds comes first.
     """
-    advised = [student for student in ranked if student.next_step]
+    advised = [student for student in ranked if student.next_step.text]
     if not advised:
-        return ""
-    first = max(advised, key=lambda student: (student.status == UNDECIDED, advised_seeds(student.comparison)))
-    labels = [student.label for student in advised if student.next_step == first.next_step]
-    return f"{with_and(labels)}: {first.next_step}" if len(ranked) > 1 else first.next_step
+        return "", None
+    step = max(advised, key=lambda student: (student.status == UNDECIDED, student.next_step.seeds)).next_step
+    labels = [student.label for student in advised if student.next_step == step]
+    return (f"{with_and(labels)}: {step.text}" if len(ranked) > 1 else step.text), step.link
 
 
 def _method(students: Sequence[Student]) -> list[str]:

@@ -39,6 +39,7 @@ FLOORS = {
     "matplotlib": "3.10.5",
     "tensorboard": "2.18",
     "jinja2": "3.1",
+    "markdown-it-py": "3.0",
     "pyyaml": "6.0.3",
     "filelock": "3.30",  # the first with lock_descriptor
     "urllib3": "2.5",

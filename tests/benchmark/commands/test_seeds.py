@@ -1,12 +1,10 @@
 """`pdmd bench --seeds` adds samples, and never makes an existing sample again."""
 
-import shlex
 from itertools import chain
 
 import pytest
 
 import pdmd
-from pdmd.benchmark.render.wording.more_samples import how_to_add_seeds
 from pdmd.benchmark.suites import DIVERSITY, MAX_SEEDS, MOTION, Suite, load_prompts
 from tests.support import wording
 from tests.support.wording import says
@@ -23,12 +21,11 @@ def test_more_seeds_extend_fewer_and_no_two_samples_share_one(suite: Suite) -> N
 
 
 @pytest.mark.integration
-def test_the_advised_command_reuses_the_samples_that_exist(cli, tmp_path) -> None:
+def test_a_command_with_more_seeds_reuses_the_samples_that_exist(cli, tmp_path) -> None:
     (result,) = pdmd.bench("motion", ["pans"], tmp_path / "bench/motion", limit=3, seeds=2, quiet=True)
     written = {file: file.stat().st_mtime_ns for file in result.parent.glob("media/*")}
     assert len(written) == 6
-    advice = how_to_add_seeds(3, "pdmd bench --model pans --seeds=2 --limit 3")
-    assert cli(*shlex.split(advice.partition(": pdmd ")[2])) == 0
+    assert cli("bench", "--model", "pans", "--limit", "3", "--seeds", "3") == 0
     assert pdmd.results(result).groupby("id").size().tolist() == [3, 3, 3]
     assert all(file.stat().st_mtime_ns == time for file, time in written.items())
 

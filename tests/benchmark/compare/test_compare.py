@@ -24,7 +24,7 @@ from pdmd.benchmark.judging.comparison import Comparison
 from pdmd.benchmark.judging.scales import FLOW_FLOOR
 from pdmd.benchmark.render.comparison_reporter import ComparisonReporter
 from pdmd.benchmark.render.record.report import report_of
-from pdmd.benchmark.render.wording import more_samples
+from pdmd.benchmark.render.wording import indecision
 from pdmd.benchmark.results import schema
 from pdmd.errors import UserError
 from tests.support.added_metrics import without_added
@@ -537,45 +537,25 @@ def test_a_loss_since_the_first_baseline_can_be_undecided(old, tmp_path) -> None
     assert skipped.get("message", "").endswith("allowed: undecided")
 
 
-@pytest.mark.parametrize(
-    ("base_name", "base_options", "has_command"),
-    [("teacher", "--model teacher", True), ("teacher", "--limit 60", False), ("student", "--model teacher", False)],
-)
-def test_more_seeds_are_advised_for_both_models(tmp_path, base_name, base_options, has_command) -> None:
-    """Against a stored base, the running command would sample seeds that have no partner."""
-
-    def made_by(command: str) -> Callable[[dict[str, Any]], None]:
-        return lambda content: content["provenance"].update(command=command)
-
-    command, values = "pdmd bench --model student --model teacher", flow(1, 100)
+def test_more_seeds_are_advised_for_both_models(tmp_path) -> None:
+    """Further seeds of the student alone would have no partners."""
+    values = flow(1, 100)
     moved = values | {"optical_flow_dis": values["optical_flow_dis"] * 0.7 * np.exp(0.6 * np.tile([-1, 1], 50))}
-    base = write(tmp_path / "old" / base_name, values, change=made_by(f"pdmd bench --model student {base_options}"))
-    student = write(tmp_path / "new" / "student", moved, change=made_by(command))
-    results = with_base_first([base, student])
-    advice = report_of(results, judge_all(results), command).next_step
-    assert (f"{command} --seeds" in advice) == has_command
-    assert ("both models with --seeds" in advice) != has_command
+    results = with_base_first([write(tmp_path / "teacher", values), write(tmp_path / "student", moved)])
+    assert "both models with --seeds 4" in report_of(results, judge_all(results)).next_step
 
 
-def test_two_undecided_students_get_one_command_with_the_most_seeds(tmp_path, monkeypatch) -> None:
-    """Two commands for one benchmark would compete. The command's own --seeds is replaced."""
-    command, values = "pdmd bench --seeds 1 --model teacher --model a --model b", flow(1)
-
-    def record_command(content: dict[str, Any]) -> None:
-        content["provenance"].update(command=command)
-
-    paths = [write(tmp_path / "teacher", values, change=record_command)]
+def test_of_two_undecided_students_the_one_that_needs_the_most_seeds_gets_the_advice(tmp_path, monkeypatch) -> None:
+    """One benchmark has one --seeds, so two pieces of advice would compete."""
+    values = flow(1)
     moved = values["optical_flow_dis"] * 0.7 * np.exp(0.9 * np.tile([-1, 1], N // 2))
-    paths += [write(tmp_path / name, values | {"optical_flow_dis": moved}, change=record_command) for name in "ab"]
+    paths = [write(tmp_path / "teacher", values)]
+    paths += [write(tmp_path / name, values | {"optical_flow_dis": moved}) for name in "ab"]
     needed = {"a": 3, "b": 4}
-    monkeypatch.setattr(
-        more_samples, "seeds_needed", lambda comparison: needed[comparison.results.student.result.model]
-    )
+    monkeypatch.setattr(indecision, "seeds_needed", lambda comparison: needed[comparison.results.student.result.model])
     results = with_base_first(paths)
-    advice = report_of(results, judge_all(results), command).next_step
-    assert advice.count("--seeds") == 1
-    assert "--model b --seeds 4" in advice
-    assert advice.startswith("b: sample more seeds")
+    advice = report_of(results, judge_all(results)).next_step
+    assert advice == "b: repeat the benchmark of both models with --seeds 4"
 
 
 def test_a_first_baseline_that_cannot_be_compared_rules_out_a_pass(old, tmp_path) -> None:

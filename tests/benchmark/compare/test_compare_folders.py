@@ -15,7 +15,7 @@ from pdmd.benchmark.artefacts.faults import detectors
 from pdmd.benchmark.compare.pair.sides import suite_of
 from pdmd.benchmark.judging.comparison import Comparison
 from pdmd.benchmark.judging.gate_files import default_gates
-from pdmd.benchmark.render.wording.remedies import diagnosis_of
+from pdmd.benchmark.render.wording.failure import diagnosis_of
 from pdmd.benchmark.results.saved import read_saved
 from pdmd.benchmark.results.schema import load
 from pdmd.benchmark.run import Request, run_suite

@@ -113,7 +113,9 @@ def test_the_copies_are_paired_by_their_manifest() -> None:
 
 def test_the_advice_for_a_cache_allows_for_a_lost_frame(cli) -> None:
     write_sides(np.s_[:-1], 16)
-    (options,) = re.findall("add (--same-seed .+); otherwise", next_step(pdmd.compare("base", STUDENT, quiet=True)))
+    (options,) = re.findall(
+        "add (--same-seed .+); otherwise", next_step(pdmd.compare("base", STUDENT, quiet=True)).text
+    )
     assert cli("compare", "base", f"./{STUDENT}", *options.split()) == 0
 
 
@@ -122,7 +124,7 @@ def test_the_advice_for_a_cache_does_not_excuse_a_truncated_clip(cli) -> None:
     write_video(Path(STUDENT, f"{NAMES[0]}.mp4"), drifted(0)[:-4], 16)
     comparison = pdmd.compare("base", STUDENT, quiet=True)
     assert "1 of 3 clips lack frames" in comparison.summary[0]
-    assert "--same-seed" not in next_step(comparison)
+    assert "--same-seed" not in next_step(comparison).text
 
 
 @needs_ffmpeg
@@ -141,7 +143,7 @@ def test_if_only_some_pairs_fit_the_remedy_comes_before_measuring_and_again_afte
     comparison = pdmd.compare("base", STUDENT)
     warning = capsys.readouterr().err.splitlines()[1]
     assert warning.startswith("note: 1 of 3 pairs will be left out")
-    assert next_step(comparison).endswith(warning[warning.index("convert ") :])
+    assert next_step(comparison).text.endswith(warning[warning.index("convert ") :])
     assert any(note.startswith("1 pair is left out for another size") for note in comparison.notes)
 
 

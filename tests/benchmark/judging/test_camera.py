@@ -94,7 +94,7 @@ def test_the_subjects_still_fail_if_a_slower_camera_is_allowed(compared) -> None
     assert comparison.failed == [SUBJECTS]
     assert "camera" not in str(headline_of(comparison))  # it neither moves as much, nor more
     assert "camera moves less" in doubts(comparison)
-    assert next_step(comparison).startswith("look at the samples whose subject motion")
+    assert next_step(comparison).text.startswith("look at the samples whose subject motion")
 
 
 def test_slow_motion_under_a_slightly_faster_pan_fails_without_a_doubt(compared) -> None:
@@ -102,7 +102,7 @@ def test_slow_motion_under_a_slightly_faster_pan_fails_without_a_doubt(compared)
     assert comparison.failed == [SUBJECTS]
     assert "of the motion" not in str(headline_of(comparison))
     assert not doubts(comparison)
-    assert next_step(comparison).startswith("the ")
+    assert next_step(comparison).text.startswith("the ")
 
 
 def test_a_probable_loss_is_the_subjects_and_not_the_cameras(compared) -> None:

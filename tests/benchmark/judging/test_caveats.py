@@ -19,7 +19,7 @@ from pdmd.benchmark.metrics.common.spec import MetricSpec, bounded
 from pdmd.benchmark.metrics.table import METRICS
 from pdmd.benchmark.render.comparison_reporter import ComparisonReporter
 from pdmd.benchmark.render.formats.reporter import Medium
-from pdmd.benchmark.render.wording.next_step import advised_seeds, next_step
+from pdmd.benchmark.render.wording.next_step import next_step
 from pdmd.benchmark.results import embeddings
 from pdmd.benchmark.results.schema import Result, load
 from pdmd.benchmark.samples.rounds import Round
@@ -85,8 +85,8 @@ def test_thumbnails_alone_cannot_pass_the_default_gates(gates: str | None) -> No
     comparison = compare(gates=gates and "gates.toml")
     assert (comparison.verdict, bool(comparison)) == ("undecided", False)
     assert "thumbnails" in comparison.summary[0]
-    assert "LPIPS" in next_step(comparison)
-    assert not advised_seeds(comparison)
+    assert "LPIPS" in next_step(comparison).text
+    assert not next_step(comparison).seeds
 
 
 @pytest.mark.parametrize("first_line", ["", 'extends = "default"'])
@@ -170,7 +170,7 @@ def test_an_unreadable_file_of_the_base_is_not_the_students_fault() -> None:
     Path("base", "cat_seed2.png").write_bytes(b"")
     comparison = compare()
     assert comparison.verdict == "undecided"
-    assert "the base's cat_seed2.png" in next_step(comparison)
+    assert "the base's cat_seed2.png" in next_step(comparison).text
 
 
 def test_prompts_that_the_base_lacks_rule_out_a_pass_unless_they_are_allowed() -> None:
@@ -195,7 +195,7 @@ def test_diversity_needs_seeds_if_somebody_has_asked_for_it() -> None:
     assert "seeds" in only_caveat(compare())
     asked = pdmd.compare("base", "student", suite="diversity", out="out", quiet=True)
     assert asked.verdict == compare(*RESULTS).verdict == "undecided"
-    assert "--names" in next_step(asked)
+    assert "--names" in next_step(asked).text
 
 
 @pytest.mark.parametrize(("prompts", "verdict"), [(1, "passed"), (2, "undecided"), (6, "undecided")])
@@ -251,7 +251,7 @@ def test_a_model_that_does_not_load_marks_its_earlier_result(cli) -> None:
     content["generation"]["model"] |= {"kind": "student", "path": "runs/night/student"}
     file.write_text(json.dumps(content))
     assert cli("bench", "--suite", "diversity", "--model", "runs/night", "--out", "out") == 2
-    assert "runs/night" in next_step(compare(*RESULTS))
+    assert "runs/night" in next_step(compare(*RESULTS)).text
 
 
 def test_junit_and_comment_agree_with_the_exit_code(cli) -> None:

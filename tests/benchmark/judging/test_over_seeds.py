@@ -15,7 +15,7 @@ from pdmd.benchmark.judging.counts.paired_counts import PairedCounts
 from pdmd.benchmark.judging.evidence import Basis, Check, Loss, NotJudged
 from pdmd.benchmark.judging.gate_files import Gates
 from pdmd.benchmark.render.wording.headline import headline_of
-from pdmd.benchmark.render.wording.next_step import advised_seeds, next_step
+from pdmd.benchmark.render.wording.next_step import next_step
 from pdmd.benchmark.samples.rounds import PLANNED_SEEDS
 from tests.scripts import motion_verdicts
 from tests.support import wording
@@ -93,14 +93,14 @@ def test_a_slower_clip_never_lowers_an_end_of_the_interval(compared) -> None:
 
 
 def test_more_seeds_are_advised_only_if_they_would_decide(compared) -> None:
-    assert advised_seeds(compared(flows(100, 1, 0.9))) == 4
-    assert advised_seeds(compared(flows(60, 1, 0.9))) == 0  # one seed does not show what more would do
-    assert advised_seeds(compared(flows(60, 2, 0.9))) == 0  # most of the scatter is between prompts
-    assert advised_seeds(compared(flows(98, 2, 0.83, between_prompts=0))) > 2
+    assert next_step(compared(flows(100, 1, 0.9))).seeds == 4
+    assert next_step(compared(flows(60, 1, 0.9))).seeds == 0  # one seed does not show what more would do
+    assert next_step(compared(flows(60, 2, 0.9))).seeds == 0  # most of the scatter is between prompts
+    assert next_step(compared(flows(98, 2, 0.83, between_prompts=0))).seeds > 2
 
-    seeds = advised_seeds(compared(flows(100, 2, 0.88, between_seeds=0.4)))
+    seeds = next_step(compared(flows(100, 2, 0.88, between_seeds=0.4))).seeds
     assert compared(flows(100, seeds, 0.88, between_seeds=0.4)).verdict == PASSED
-    assert says(next_step(compared(flows(100, 4, 0.8))), wording.OUT_OF_REACH)
+    assert says(next_step(compared(flows(100, 4, 0.8))).text, wording.OUT_OF_REACH)
 
 
 def test_only_a_doubt_that_seeds_can_settle_gets_another_round(compared) -> None:

@@ -60,7 +60,7 @@ def test_small_pictures_are_checked_too() -> None:
 def test_the_report_names_the_bug_and_a_gates_file_can_allow_it() -> None:
     comparison = compared(bgr)
     assert "swapped or inverted colours" in comparison.summary[0]
-    assert "BGR" in next_step(comparison)
+    assert "BGR" in next_step(comparison).text
     Path("gates.toml").write_text(f'allow = ["{COUNT}"]')
     assert COUNT not in pdmd.compare("results/base", "results/student", gates="gates.toml").failed
 

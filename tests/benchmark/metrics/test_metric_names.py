@@ -18,7 +18,7 @@ from pdmd.benchmark.artefacts.faults import names_of_counts
 from pdmd.benchmark.metrics.common.spec import MetricSpec
 from pdmd.benchmark.metrics.reserved_names import RESERVED_NAMES
 from pdmd.benchmark.metrics.table import BUILT_IN, DIS
-from pdmd.benchmark.render.wording.remedies import remedy
+from pdmd.benchmark.render.wording.failure import diagnose
 from pdmd.benchmark.results.saved import read_saved
 from pdmd.benchmark.running.load_user_metrics import load_metrics
 from pdmd.errors import UserError
@@ -92,7 +92,7 @@ def test_a_users_metric_is_judged_as_under_a_name_of_its_own(name: str, case: st
     assert comparison.statuses[name] == CASES[case][2]
     assert statuses_of(comparison, name) == statuses_of(expected, "mine")
     assert comparison.verdict == expected.verdict
-    assert remedy(name, comparison.results.student.result) == ""  # it has no diagnosis, unlike pdmd's metric
+    assert not diagnose(name, comparison.results.student.result).diagnosis  # unlike pdmd's metric
 
 
 @pytest.mark.parametrize("name", NEWER_NAMES[1:])

@@ -15,13 +15,14 @@ from pdmd.benchmark.judging.comparison import Comparison
 from pdmd.benchmark.metrics import table
 from pdmd.benchmark.metrics.common.inputs import ClipView, PairFlow, SeedsView
 from pdmd.benchmark.metrics.common.spec import UNFINISHED, MetricSpec, bounded
-from pdmd.benchmark.render.wording.remedies import diagnosis_of, remedy
+from pdmd.benchmark.render.wording.failure import diagnosis_of
 from pdmd.benchmark.results import schema
 from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.samples.sample_folder import read_media
 from pdmd.benchmark.suites import Suite, get_suite
 from pdmd.errors import UserError
 from pdmd.media import write_video
+from tests.support.advice import remedy
 
 #: As the manual of version 0.10.0 had it.
 PROGRAM = """

@@ -20,7 +20,6 @@ from pdmd.benchmark.features.dis import Dis
 from pdmd.benchmark.judging.user_metric_caveats import SAME_VERSION
 from pdmd.benchmark.metrics.common.spec import MetricSpec
 from pdmd.benchmark.metrics.table import BUILT_IN, METRICS
-from pdmd.benchmark.render.wording.remedies import remedy
 from pdmd.benchmark.results.schema import load
 from pdmd.benchmark.run import Request, run_benchmark, run_suite
 from pdmd.benchmark.suites import DIVERSITY, MOTION
@@ -28,6 +27,7 @@ from pdmd.cli import app
 from pdmd.errors import UserError
 from pdmd.media import read_video, write_video
 from tests.acceptance.manual import ROOT, documented_code
+from tests.support.advice import remedy
 from tests.support.older_results import as_of_0_18
 
 FILE = Path("my_metrics.py")

@@ -78,8 +78,8 @@ def test_a_counted_artefact_opens_the_page() -> None:
     assert comparison.verdict == "undecided"
     assert worst_prompts(comparison).ids[0] == garish[0]
     assert FAULTS["garish"].description in worst_prompts(comparison).reason
-    assert says(next_step(comparison), wording.OUT_OF_REACH)
-    assert next_step(comparison).startswith(f"look at the clips that {FAULTS['garish'].description} ({garish[0]}")
+    assert says(next_step(comparison).text, wording.OUT_OF_REACH)
+    assert next_step(comparison).text.startswith(f"look at the clips that {FAULTS['garish'].description} ({garish[0]}")
 
 
 def test_a_loss_of_mean_flow_opens_with_the_clip_that_lost_most_pixels() -> None:
@@ -87,7 +87,9 @@ def test_a_loss_of_mean_flow_opens_with_the_clip_that_lost_most_pixels() -> None
     flow = next(change for change in comparison.changes if change.metric == "optical_flow_dis")
     worst = max(flow.prompts, key=lambda prompt: prompt.base - prompt.student).id
     assert worst_prompts(comparison).ids[0] == worst
-    assert re.fullmatch(r"\d0+", says(next_step(comparison), wording.MORE_PROMPTS)["count"])  # rounded to one digit
+    assert re.fullmatch(
+        r"\d0+", says(next_step(comparison).text, wording.MORE_PROMPTS)["count"]
+    )  # rounded to one digit
     headline = str(headline_of(comparison))
     assert says(headline, wording.TOO_FEW_PROMPTS, count=9)
 

@@ -21,7 +21,7 @@ from pdmd.benchmark.render.formats.reporter import Medium
 from pdmd.benchmark.render.record.models import shares_kept
 from pdmd.benchmark.render.record.rows import Row
 from pdmd.benchmark.render.wording.headline import headline_of
-from pdmd.benchmark.render.wording.next_step import advised_seeds
+from pdmd.benchmark.render.wording.next_step import next_step
 from pdmd.benchmark.render.wording.remarks import remarks_of
 from pdmd.benchmark.stats import Interval
 from tests.scripts.real_results import ARCHIVE
@@ -75,8 +75,8 @@ def test_undecided_tells_a_good_model_from_a_probable_loss(tmp_path) -> None:
     assert says(about_good, wording.TOO_FEW_PROMPTS, count=4)
     assert 30 <= int(says(about_bad, wording.PROBABLY_LOST)["percent"]) < 40
     assert says(about_bad, wording.TOO_FEW_PROMPTS, count=8)
-    assert not advised_seeds(bad)  # seeds do not reduce the scatter between a few prompts
-    assert advised_seeds(compared(tmp_path / "large", 100, 0.8, 0.3)) == 4
+    assert not next_step(bad).seeds  # seeds do not reduce the scatter between a few prompts
+    assert next_step(compared(tmp_path / "large", 100, 0.8, 0.3)).seeds == 4
 
 
 @pytest.mark.parametrize(

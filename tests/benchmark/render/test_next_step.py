@@ -11,7 +11,10 @@ from rich.console import Console
 
 import pdmd
 from pdmd.benchmark.render.comparison_reporter import ComparisonReporter
-from pdmd.benchmark.render.wording import more_samples, next_step
+from pdmd.benchmark.render.page.report_page import remedies
+from pdmd.benchmark.render.wording import indecision
+from pdmd.benchmark.render.wording.advice import AFTER_A_FAILURE
+from pdmd.benchmark.render.wording.next_step import next_step
 from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.samples.speed import Speed
 from pdmd.benchmark.suites import MOTION, load_prompts
@@ -37,12 +40,12 @@ def test_after_limit_more_prompts_come_before_more_seeds(make_renderer, tmp_path
         prompts = load_prompts(MOTION, "sprites").prompts[:own_prompts]
         settings["prompts"].write_text("\n".join(prompt.text for prompt in prompts))
     comparison = compared(make_renderer, tmp_path, **settings)
-    monkeypatch.setattr(more_samples, "seeds_needed", lambda _: 3)
-    monkeypatch.setattr(more_samples, "_is_out_of_reach", lambda _: False)
-    advice = next_step.next_step(comparison)
+    monkeypatch.setattr(indecision, "seeds_needed", lambda _: 3)
+    monkeypatch.setattr(indecision, "MAX_ADVISED_SAMPLES", 10**9)
+    advice = next_step(comparison).text
     has_prompts_left = own_prompts == 0 or own_prompts > limit
     assert ("leave out --limit" in advice) == has_prompts_left
-    assert ("--seeds 3" in advice) == bool(next_step.advised_seeds(comparison)) == (not has_prompts_left)
+    assert ("--seeds 3" in advice) == bool(next_step(comparison).seeds) == (not has_prompts_left)
 
 
 def test_shared_scenes_do_not_decide_whether_a_model_was_trained(tmp_path):
@@ -57,7 +60,7 @@ def test_shared_scenes_do_not_decide_whether_a_model_was_trained(tmp_path):
             values | {"optical_flow_dis": slower},
             change=lambda content: content["generation"]["model"].update(kind=kind),
         )
-        return next_step.next_step(replace(pdmd.compare(base, student), follows_its_base=True))
+        return next_step(replace(pdmd.compare(base, student), follows_its_base=True)).text
 
     on_training, _, on_engine = advice("failed", 0.4, 0.1, "media").partition(wording.IF_NOT_TRAINED)
     assert "moves too little" in on_training
@@ -73,17 +76,18 @@ def test_advice_that_nobody_could_afford_is_not_given(make_renderer, tmp_path):
     checks = []
     for check in comparison.checks:
         checks.append(replace(check, evidence=replace(check.evidence, needed=9000)) if check.outcome else check)
-    assert says(next_step.next_step(replace(comparison, checks=checks)), wording.OUT_OF_REACH)
-    assert "margin" not in next_step.next_step(comparison)
+    assert says(next_step(replace(comparison, checks=checks)).text, wording.OUT_OF_REACH)
+    assert "margin" not in next_step(comparison).text
 
 
 def test_the_time_of_more_seeds_follows_from_the_recorded_speeds(make_renderer, tmp_path, monkeypatch):
     """Two more seeds of two prompts take each of the two models 4 times 5 minutes."""
-    comparison = compared(make_renderer, tmp_path, limit=2, reports=False)
+    (tmp_path / "own.txt").write_text("a red circle\na blue square\n")
+    comparison = compared(make_renderer, tmp_path, prompts=tmp_path / "own.txt", reports=False)
     speed = Speed(4, 300.0, 0.0, 0.0, 2, 1, "a CPU", "float32", "today", "")
     monkeypatch.setattr(type(comparison.results.base.result), "speed", speed)
-    monkeypatch.setattr(more_samples, "seeds_to_add", lambda _: 3)
-    assert "(about 40 min of sampling)" in next_step.next_step(comparison)
+    monkeypatch.setattr(indecision, "seeds_needed", lambda _: 3)
+    assert "(about 40 min of sampling)" in next_step(comparison).text
 
 
 def test_suggested_commands_run_as_they_are_shown(make_renderer, tmp_path, cli, capsys):
@@ -95,3 +99,12 @@ def test_suggested_commands_run_as_they_are_shown(make_renderer, tmp_path, cli, 
     capsys.readouterr()
     assert cli(*shlex.split(line)[1:]) == 0
     assert capsys.readouterr().out.splitlines()[0] == load_prompts(MOTION, "sprites").prompts[0].text
+
+
+@pytest.mark.parametrize("link", sorted({row.link for row in AFTER_A_FAILURE if row.link}, key=str), ids=str)
+def test_each_link_of_the_table_leads_to_a_section_of_the_manual(link):
+    """A renamed heading would leave a page's remedies empty, and the manual's own links lead nowhere from a page."""
+    html = remedies(link)
+    assert "<p>" in html or "<li>" in html or "<td>" in html
+    assert "<a " not in html
+    assert "](" not in html

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from pdmd.benchmark.commands.report import report_on
-from pdmd.benchmark.render.page import report_page
+from pdmd.benchmark.render.page import prompts
 from tests.support.browser import Browser, needs_browser
 from tests.support.measured_pans import make_clips_heavy, measured
 
@@ -40,7 +40,7 @@ def project(tmp_path_factory) -> Path:
     results = [measured(folder / name, speed=speed, prompts=PROMPTS, text=TEXT) for name, speed in speeds.items()]
     with pytest.MonkeyPatch.context() as patch:
         make_clips_heavy(patch)
-        patch.setattr(report_page, "PREVIEWED_PROMPTS", 2)
+        patch.setattr(prompts, "PREVIEWED_PROMPTS", 2)
         report_on(results, folder / "report")
     return folder
 

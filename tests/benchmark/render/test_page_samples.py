@@ -13,7 +13,7 @@ from pdmd import compare
 from pdmd.benchmark.artefacts.faults import DRIFTING, FAULTS, TITLES
 from pdmd.benchmark.commands.report import report_on
 from pdmd.benchmark.render.formats.embedded_media import playable
-from pdmd.benchmark.render.page import report_page, scenes, tiles
+from pdmd.benchmark.render.page import prompts, scenes, tiles
 from pdmd.benchmark.render.page.prompt_table import prompt_table
 from pdmd.benchmark.render.page.report_page import page
 from pdmd.benchmark.render.page.tiles import TileMaker
@@ -162,7 +162,7 @@ def test_a_base_without_its_samples_leaves_the_opening_to_the_student(motion, tm
 
 def test_heavy_clips_are_linked_and_the_worst_get_previews(motion, monkeypatch) -> None:
     make_clips_heavy(monkeypatch)
-    monkeypatch.setattr(report_page, "PREVIEWED_PROMPTS", 3)
+    monkeypatch.setattr(prompts, "PREVIEWED_PROMPTS", 3)
     html = page_of(motion / "base", motion / "frozen", motion)
     with_clips = re.findall(r'<template id="scene-([\d-]+)">(?:(?!</template>).)*data:video', html, re.DOTALL)
     assert with_clips == ["1-1", "2-1"]  # the first prompt shares the previews of the opening
@@ -173,7 +173,7 @@ def test_heavy_clips_are_linked_and_the_worst_get_previews(motion, monkeypatch) 
 def test_the_worst_clips_are_embedded_whole_if_they_fit(motion, monkeypatch) -> None:
     monkeypatch.setattr(tiles, "LIGHT_BYTES", 0)
     monkeypatch.setattr(tiles, "USUAL_PIXELS", 6 * 64 * 96)
-    monkeypatch.setattr(report_page, "PREVIEWED_PROMPTS", 3)
+    monkeypatch.setattr(prompts, "PREVIEWED_PROMPTS", 3)
     html = page_of(motion / "base", motion / "frozen", motion)
     assert html.count('src="data:video') == 3 * 2
     assert 'class="tile has-preview"' not in html

@@ -94,7 +94,7 @@ def test_both_tables_and_the_advice_have_the_headline_s_figures(models) -> None:
             in_bench = [kept.percent for name, kept in report.students[0].kept.items() if name.endswith(topic)]
             assert f"{share} %" in in_bench or not in_bench, headline
             checked += 1
-        assert "margin" not in next_step(comparison)
+        assert "margin" not in next_step(comparison).text
     assert checked > 5
 
 
@@ -188,7 +188,7 @@ def test_a_tiny_value_keeps_its_digits_and_a_metric_without_a_diagnosis_gets_adv
             write_png(Path(name, f"{'abcde'[number]}.png"), picture)
     comparison = compared("base", "student", metrics=["mine.py:error"])
     assert says(str(headline_of(comparison)), wording.ROSE, metric="error", amount="5e-08")
-    assert next_step(comparison).startswith(wording.LOOK_AT_WORST.format(metric="error", prompt="a"))
+    assert next_step(comparison).text.startswith(wording.LOOK_AT_WORST.format(metric="error", prompt="a"))
 
 
 def test_a_small_change_without_a_gate_is_drawn_small() -> None:

@@ -46,7 +46,7 @@ def test_damaged_pairs_do_not_pass_even_if_the_samples_are_gone(change, images: 
     comparison = compared("results/base", "results/student")
     assert not comparison.passed
     assert cause in comparison.summary[0]
-    assert "decoder" in next_step(comparison)
+    assert "decoder" in next_step(comparison).text
 
 
 def test_gates_that_start_from_none_count_no_damage_and_an_old_baseline_names_what_it_lacks() -> None:
@@ -64,7 +64,7 @@ def test_gates_that_start_from_none_count_no_damage_and_an_old_baseline_names_wh
 def test_one_sound_image_is_compared_and_is_sent_to_same_seed() -> None:
     comparison = compared(folder("base", count=1, images=True), folder("student", unchanged, count=1, images=True))
     assert comparison.verdict == "undecided"
-    assert "--same-seed" in next_step(comparison)
+    assert "--same-seed" in next_step(comparison).text
 
 
 def test_one_ruined_image_of_six_is_named_on_the_screen(cli, capsys) -> None:
@@ -119,7 +119,9 @@ def test_folders_that_share_only_their_first_frames_are_sent_to_the_suite_for_im
     def pans(frames: np.ndarray) -> np.ndarray:
         return np.stack([np.roll(frame, 2 * i, axis=1) for i, frame in enumerate(frames)])
 
-    assert "pdmd prompts motion-i2v" in next_step(compared(folder("base", count=2), folder("student", pans, count=2)))
+    assert (
+        "pdmd prompts motion-i2v" in next_step(compared(folder("base", count=2), folder("student", pans, count=2))).text
+    )
 
 
 def melts(frames: np.ndarray) -> np.ndarray:
@@ -143,7 +145,7 @@ def test_a_model_of_other_scenes_fails_if_its_clips_decay(change, words: str) ->
     comparison = compared(folder("base"), folder("student", change, first=4))
     assert "drifting" in comparison.failed
     assert re.search(f"FAILED: . of 4 clips {words}", comparison.summary[0])
-    assert "make clips no longer" in next_step(comparison)
+    assert "make clips no longer" in next_step(comparison).text
     page = ComparisonReporter(comparison).page()
     assert opening_of(page).count('class="strip"') == 2  # each model's frames over time
     assert "decay over time:" in page
@@ -315,7 +317,7 @@ def test_a_base_that_has_lost_its_signatures_passes_no_student() -> None:
     file.unlink()
     comparison = compared(*sides)
     assert comparison.statuses["damaged"] == "undecided"
-    assert "commit signatures.npz" in next_step(comparison)
+    assert "commit signatures.npz" in next_step(comparison).text
     assert "signatures.npz" in ComparisonReporter(comparison).junit()
     Path("gates.toml").write_text('allow = ["damaged"]')
     assert "damaged" not in compared(*sides, gates="gates.toml").statuses
