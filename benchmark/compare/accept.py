@@ -255,7 +255,7 @@ def _describe_replaced(old: schema.Result, old_file: Path) -> dict[str, Any]:
         "sha256": sha256(old_file),
         "created": old.measured.created,
         "git": old.measured.git,
-        "metrics": stored_metrics_of(old),
+        "metrics": stored_metrics_of(old, old_file),
     }
 
 

@@ -16,6 +16,7 @@ from .formats.findings import Findings, markdown_list, markdown_table
 from .record.models import Student
 from .record.report import Report
 from .record.rows import HEAD
+from .record.sharpness import as_shown
 from .record.tables import Table
 from .wording.losses import by_loss, loss_title
 
@@ -79,7 +80,7 @@ def for_model_card(result: Result) -> str:
     """Return a table with one row: a result's means, with their 95 % intervals."""
     head = ["model", "n"]
     cells = [result.model, f"{min((metric.n for metric in result.metrics), default=0)} of {result.planned}"]
-    for metric in result.metrics:
+    for metric in as_shown(result.metrics):
         head.append(f"{title(metric.name)} ({metric.unit})")
         ends = f" ({metric.interval.low:.4g} to {metric.interval.high:.4g})" if metric.interval else ""
         cells.append(f"{metric.value:.4g}{ends}")

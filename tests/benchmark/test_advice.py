@@ -65,7 +65,7 @@ def test_remedies_follow_the_students_run(cli, refused, wan_folder, tmp_path):
     assert cli(*ONE_CLIP, "run") == 0
     student = load(tmp_path / "bench/motion/run/result.json")
     assert "use --method phased in place of sgts" in remedy("optical_flow_dis", student)
-    assert remedy("garish", student) == "the samples are burnt (docs/symptoms.md)"  # it has had no guidance
+    assert remedy("garish", student) == "the samples are burnt (untested; docs/symptoms.md)"  # it had no guidance
     assert "half the lr" in remedy("flicker", student)
     best = shutil.copytree("run/student", Path("run/best-000001"))
     (best / "probe.json").write_text('{"step": 1, "gap": 0.1}')

@@ -52,7 +52,9 @@ class Page(HTMLParser):
 
     def urls(self) -> list[str]:
         names = ("src", "href", "poster", "srcset", "action", "data", "background", "xlink:href")
-        return [attrs[name] for _, attrs in self.tags for name in names if name in attrs]
+        own_parts = {f"#{attrs['id']}" for _, attrs in self.tags if "id" in attrs}
+        urls = [attrs[name] for _, attrs in self.tags for name in names if name in attrs]
+        return [url for url in urls if url not in own_parts]
 
     def policy(self) -> str:
         return next(a["content"] for _, a in self.tags if a.get("http-equiv") == "Content-Security-Policy")

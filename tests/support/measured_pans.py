@@ -1,7 +1,7 @@
 """Measured results of tiny clips that pan over patches of colour, for the tests of the page."""
 
 import json
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -27,11 +27,11 @@ def measured(
     frames: int = 6,
     speed: Callable[[str, int], int] = lambda prompt, seed: 2,
     prompts: Sequence[str] = PROMPTS,
-    text: str = "a {}",
+    text: str | Mapping[str, str] = "a {}",
     black: str = "",
 ) -> Path:
-    """Write a sample for each prompt and seed, and their result. `speed` gives a clip's pixels a frame, and
-    `black` names an image that is black."""
+    """Write a sample for each prompt and seed, and their result. `speed` gives a clip's pixels a frame, `text`
+    is a pattern for the prompts' texts or has them by id, and `black` names an image that is black."""
     lines = []
     for number, prompt in enumerate(prompts):
         for seed in map(int, seeds):
@@ -41,9 +41,10 @@ def measured(
             if frames == 1:
                 write_png(folder / file, np.zeros_like(picture) if file == black else picture)
             else:
-                clip = [picture[:, speed(prompt, seed) * time :][:, :96] for time in range(frames)]
+                clip = [np.roll(picture, -speed(prompt, seed) * time, axis=1)[:, :96] for time in range(frames)]
                 write_video(folder / file, np.stack(clip), 8)
-            lines.append(json.dumps({"id": prompt, "seed": seed, "prompt": text.format(prompt), "file": file}))
+            words = text.format(prompt) if isinstance(text, str) else text[prompt]
+            lines.append(json.dumps({"id": prompt, "seed": seed, "prompt": words, "file": file}))
     (folder / "manifest.jsonl").write_text("\n".join(lines))
     has_clips = suite == "diversity" and frames > 1
     samples = replace(read_media(folder, suite), clips=has_clips)

@@ -9,6 +9,7 @@ A rule hands its result to `corrected`. Afterwards, `notes_on_moved_figures` wri
 import math
 from collections.abc import Sequence
 from dataclasses import replace
+from functools import partial
 
 from ...metrics.table import plain_title
 from ..corrections import Correction, Rule, Shares
@@ -18,6 +19,7 @@ from ..paired_values import PairedValues
 
 #: The user is also shown the uncorrected figure if the corrections move it by more than this share.
 LARGE_MOVE = 0.1
+ONE_POINT = 0.01
 ROUNDING = 1e-9  # a value that changes by a smaller share has not been touched
 BASIS_WORDS = {Basis.TYPICAL: " in the typical prompt", Basis.AT_EQUAL_CONTRAST: " at equal contrast"}
 ON_FLOOR = "a clip or a subject that nearly stands still counts with the least visible motion"
@@ -70,15 +72,17 @@ def notes_on_moved_figures(all_values: Sequence[PairedValues]) -> dict[str, str]
             continue
         uncorrected, judged = values.corrections[0].before, shares_of(values)
         moved = [basis for basis in uncorrected if _is_large_move(uncorrected[basis], judged.get(basis))]
-        if not moved:
-            continue
-        basis = moved[0]  # the usual basis comes first
-        figure = f"{_percent(uncorrected[basis])} of the base's {plain_title(values.metric)}"
-        figure += BASIS_WORDS.get(basis, "")
-        if basis in judged:
-            figure += f" instead of {_percent(judged[basis])}"
-        cause = max(values.corrections, key=lambda correction: _move(correction, basis))
-        figures_by_note.setdefault(cause.note, []).append(figure)
+        shown = moved[:1]  # the usual basis comes first
+        # Tables show both models' mean flows, so a reader would notice even a small move of their ratio.
+        if Basis.MEAN in uncorrected and abs(uncorrected[Basis.MEAN] - judged.get(Basis.MEAN, 0)) >= ONE_POINT:
+            shown = list(dict.fromkeys([Basis.MEAN, *shown]))
+        for basis in shown:
+            figure = f"{_percent(uncorrected[basis])} of the base's {plain_title(values.metric)}"
+            figure += BASIS_WORDS.get(basis, "")
+            if basis in judged:
+                figure += f" instead of {_percent(judged[basis])}"
+            cause = max(values.corrections, key=partial(_move, basis=basis))
+            figures_by_note.setdefault(cause.note, []).append(figure)
     return {
         note: f"{note}; without that, it would have {', and '.join(figures)}"
         for note, figures in figures_by_note.items()

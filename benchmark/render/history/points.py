@@ -8,6 +8,7 @@ all other results by the time at which they were measured.
 import heapq
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
+from functools import cached_property
 from operator import attrgetter
 from pathlib import Path
 from typing import Any
@@ -16,8 +17,9 @@ from pdmd.errors import UserError, note
 from pdmd.io.strict import read
 
 from ...results import schema
-from ...results.saved import saved_in
+from ...results.saved import saved_in, with_rows
 from ...results.schema import Metric, Result
+from ..record.sharpness import GEOMETRIC, as_shown, with_geometric_sharpness
 from .checkpoint_order import checkpoints_among, names_finished_student
 
 CURVE_DETAILS = "size", "frames", "fps"  # two values of a metric can only be compared if these details agree
@@ -29,6 +31,7 @@ class Point:
 
     created      when it was measured, in ISO format
     commit       the start of the commit of pdmd that measured it
+    stored       its metrics, with both means of the sharpness if they are known
     line         a chart joins the points of one line, such as a run's checkpoints. "" leaves the point alone
     path         its result.json; None for a baseline that was replaced
     accepted     when it became the baseline, and `reason` says why
@@ -38,7 +41,7 @@ class Point:
     model: str
     created: str
     commit: str
-    metrics: Mapping[str, Metric]
+    stored: Sequence[Metric]
     line: str = "by date"
     path: Path | None = None
     is_baseline: bool = False
@@ -50,6 +53,11 @@ class Point:
     @property
     def when(self) -> str:
         return self.accepted or self.created
+
+    @cached_property
+    def metrics(self) -> dict[str, Metric]:
+        """The metrics that the history shows, by name."""
+        return {metric.name: metric for metric in as_shown(self.stored)}
 
     @property
     def values(self) -> dict[str, float]:
@@ -83,7 +91,7 @@ def _history(results: Sequence[tuple[Path, Result]]) -> list[Point]:
     measured: dict[tuple[str, str], Point] = {}  # by model and time of measurement
     accepted: dict[tuple[int, str, str], Point] = {}  # by number in the series of baselines, model and time
     for file, result in results:
-        point = replace(_point(result.model, result.provenance, result.metrics), path=file)
+        point = replace(_point(result.model, result.provenance, _metrics_of(result, file)), path=file)
         if acceptances := [entry for entry in result.measured.accepted if isinstance(entry, Mapping)]:
             for number, baseline in enumerate(_baselines(point, acceptances)):
                 accepted.setdefault((number, baseline.model, baseline.when), baseline)
@@ -103,9 +111,9 @@ def _history(results: Sequence[tuple[Path, Result]]) -> list[Point]:
     return list(heapq.merge(baselines, others, key=attrgetter("when")))  # this keeps the order within each list
 
 
-def _point(model: str, provenance: Mapping[str, Any], metrics: Iterable[Metric]) -> Point:
+def _point(model: str, provenance: Mapping[str, Any], metrics: Sequence[Metric]) -> Point:
     commit = (provenance.get("git") or {}).get("commit") or ""
-    return Point(model, provenance.get("created") or "", commit[:8], {metric.name: metric for metric in metrics})
+    return Point(model, provenance.get("created") or "", commit[:8], metrics)
 
 
 def _baselines(current: Point, acceptances: Sequence[Mapping[str, Any]]) -> list[Point]:
@@ -127,9 +135,10 @@ def _baselines(current: Point, acceptances: Sequence[Mapping[str, Any]]) -> list
     earlier_values: list[dict[str, float]] = []
     for point in points:
         # For example, the third of the baselines A, B, A is a rollback, but the second of A, A is not.
-        is_rollback = bool(point.values) and point.values in earlier_values and point.values != earlier_values[-1]
+        values = {metric.name: metric.value for metric in point.stored if metric.name != GEOMETRIC}
+        is_rollback = bool(values) and values in earlier_values and values != earlier_values[-1]
         baselines.append(replace(point, line=str(current.path), is_baseline=True, is_rollback=is_rollback))
-        earlier_values.append(point.values)
+        earlier_values.append(values)
     return baselines
 
 
@@ -151,10 +160,17 @@ def _in_order_of_training(points: Sequence[Point]) -> list[Point]:
     return [*others, *of_runs, *finished]
 
 
-def stored_metrics_of(replaced: Result) -> list[dict[str, Any]]:
+def stored_metrics_of(replaced: Result, file: Path) -> list[dict[str, Any]]:
     """Return the metrics of a baseline that is being replaced, in the short form in which its successor stores them."""
     rows = []
-    for metric in replaced.metrics:
+    for metric in _metrics_of(replaced, file):
         details = {key: metric.details[key] for key in CURVE_DETAILS if key in metric.details}
         rows.append(asdict(replace(metric, details=details)))
     return rows
+
+
+def _metrics_of(result: Result, file: Path) -> Sequence[Metric]:
+    try:
+        return with_geometric_sharpness(with_rows(file, result))
+    except UserError:  # a baseline that has lost its items.csv still has its stored means
+        return result.metrics

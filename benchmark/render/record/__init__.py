@@ -8,6 +8,7 @@ ranking.py    orders several students by the suite's question
 worst.py      orders a model's prompts from the worst to the best
 artefacts.py  counts each model's visible artefacts
 results.py    what a result says by itself: its main metrics, what it lacks, and how it was made
+sharpness.py  the geometric mean of a result's sharpness, which is what reports call its sharpness
 paper.py      the paper's metrics, what stands in for them, and how to get those that did not run
 
 ../README.md defines the terms, such as label, topic and share.

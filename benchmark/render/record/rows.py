@@ -26,8 +26,8 @@ from ..wording.shares import as_quoted, main_change
 HEAD = "metric", "base", "student", "change", "allowed", "verdict"
 NO_CLEAR_LOSS = "no clear loss"  # the verdict of an undecided secondary gate, which does not count
 TONE_DECIMALS = 3
-#: Two means are only shown beside a relative change if their own relative change is this close to it.
-MEANS_TOLERANCE = 0.02
+#: A change follows from two means if their own relative change is this close to it, which is half a percentage point.
+MEANS_TOLERANCE = 0.005
 
 
 @dataclass(frozen=True)
@@ -107,13 +107,30 @@ def _figures_to_show(change: Change) -> list[Figure]:
 
 
 def _figure_row(change: Change, figure: Figure, comparison: Comparison) -> Row:
-    """Return a row without its gate. Its title is like "optical flow, typical, 8 prompts" if only 8 prompts count."""
-    name = title(change.metric)
+    """Return a row without its gate. Its change follows from its two means, and its title says which means they are."""
+    title_parts = [title(change.metric)]
     if figure.basis is not Basis.PLAIN:
-        name += f", {figure.basis.removesuffix(' prompt')}"
-    if figure.n not in (0, prompt_count(comparison)):
-        name += f", {counted(figure.n, 'prompts' if comparison.has_prompts else 'groups')}"
-    row = Row(name, change.metric, _means(change, figure), change.scale, figure.change, figure.interval)
+        title_parts.append(figure.basis.removesuffix(" prompt"))
+    elif change.scale == Ratio.name and change.metric in user_metrics_of(comparison.results.student.result):
+        title_parts.append("geometric mean")  # other tables have the arithmetic mean of a user's metric
+    lacks_prompts = figure.n not in (0, prompt_count(comparison))
+    if lacks_prompts:
+        title_parts.append(counted(figure.n, "prompts" if comparison.has_prompts else "groups"))
+
+    # The values of motion are corrected pair by pair before they are judged, as for noise. If that hardly changes the
+    # mean flow, its row has the `measured_means`, which other tables show too. The other figures of motion get no
+    # means, since the base's mean would differ from student to student.
+    means: tuple[float, float] | None = figure.base, figure.student
+    if change.measured_means and figure.basis is not Basis.MEAN:
+        means = None
+    elif change.measured_means:
+        base, student = change.measured_means
+        if base > 0 and abs(student / base - 1 - figure.change) <= MEANS_TOLERANCE:
+            means = base, student
+        elif not lacks_prompts:
+            title_parts.append("corrected")
+
+    row = Row(", ".join(title_parts), change.metric, means, change.scale, figure.change, figure.interval)
     if change.has_still_base:
         return replace(row, means=change.measured_means, change="the base is still", interval=None)
     # In a ratio of motion, a clip that stands still counts with at least VISIBLE_SHARE of its partner's motion. If all
@@ -122,19 +139,6 @@ def _figure_row(change: Change, figure: Figure, comparison: Comparison) -> Row:
     if has_floor and all(prompt.student <= VISIBLE_SHARE * prompt.base + ROUNDING for prompt in change.prompts):
         return replace(row, change=f"{amount(figure.change, change.scale)} or more", interval=None)
     return row
-
-
-def _means(change: Change, figure: Figure) -> tuple[float, float] | None:
-    """Return the two means that a figure compares. For a ratio such as sharpness, they are geometric means.
-
-    The values of motion are corrected pair by pair before they are judged, so the base's corrected mean differs from
-    student to student. The row shows the `measured_means` instead, or None if they would contradict its change.
-    """
-    if change.measured_means is None:
-        return figure.base, figure.student
-    base, student = change.measured_means
-    fits = figure.basis is Basis.MEAN and base > 0 and abs(student / base - 1 - figure.change) <= MEANS_TOLERANCE
-    return change.measured_means if fits else None
 
 
 def _with_gate(row: Row, figure: Figure, gate: Outcome, direction: str) -> Row:

@@ -29,6 +29,7 @@ from .artefacts import sample_noun
 from .models import Model, Student
 from .results import main_metric_names
 from .rows import HEAD, Row
+from .sharpness import as_shown, with_geometric_sharpness
 
 ABSENT = "–"  # a cell without a value
 
@@ -73,7 +74,7 @@ def _table_of_metrics(models: Sequence[Model]) -> Table:
     rows = []
     for model in models:
         result = model.saved.result
-        for metric in result.metrics:
+        for metric in as_shown(with_geometric_sharpness(model.saved)):
             name = f"{model.label}: {title(metric.name)}" if len(models) > 1 else title(metric.name)
             rows.append([name, _mean(metric), interval_text(metric) or ABSENT, f"{metric.n} of {result.planned}"])
     return Table(["metric", "mean", "95 % interval", "n"], rows)

@@ -134,7 +134,8 @@ def test_the_same_clips_have_the_same_values_in_every_comparison(compared) -> No
     others = replace(PAN, speed=0), replace(PAN, grain=5), replace(PAN, pan=0.01)
     for title in "optical flow (DIS), mean", "camera motion":
         rows = [row_of(compared(PAN, other), title) for other in others]
-        assert {row.means[0] for row in rows if row.means} == {row_of(compared(others[-1], PAN), title).means[1]}
+        measured = {row.means[0] for row in rows if row.means and not row.title.endswith(("corrected", "prompts"))}
+        assert measured == {row_of(compared(others[-1], PAN), title).means[1]}
 
 
 def write_mixed(folder: Path, shots: list[Shot]) -> Path:

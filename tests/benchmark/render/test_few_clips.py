@@ -102,6 +102,18 @@ def test_the_typical_row_has_no_means() -> None:
     assert typical.cells[:3] == ["optical flow (DIS), typical", "", ""]
 
 
+@pytest.mark.parametrize("model", [("sfv-svd", "sfv"), ("mogan-wan", "mogan"), ("turbodiffusion-wan", "fastvideo")])
+def test_the_change_of_the_mean_flow_follows_from_the_means_beside_it(model: tuple[str, str]) -> None:
+    """Corrections, as for noise, moved the change to +3 % beside means that gave +7 %."""
+    comparison = published(*model)
+    row = rows_of(comparison)[0]
+    assert row.means[1] / row.means[0] - 1 == pytest.approx(row.change, abs=0.005)
+    stored = [saved.result.metric(row.metric).value for saved in (comparison.results.base, comparison.results.student)]
+    if abs(stored[1] / stored[0] - 1 - row.change) >= 0.01:
+        assert row.title != "optical flow (DIS), mean"
+        assert any(f"it would have {100 * stored[1] / stored[0]:.0f} % of" in note for note in comparison.notes)
+
+
 def test_a_base_without_motion_gets_no_ratio() -> None:
     """The floor would make any moving student ten times as fast."""
     comparison = pdmd.compare(pans("base", [0] * 4), pans("student", [3] * 4, turned=True), quiet=True)

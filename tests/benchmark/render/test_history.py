@@ -8,12 +8,17 @@ from pathlib import Path
 import numpy as np
 import pytest
 
+import pdmd
 from pdmd.benchmark.compare.accept import accept
 from pdmd.benchmark.render.history.page import curves, labels
 from pdmd.benchmark.render.history.points import Point, histories
+from pdmd.benchmark.render.record.report import report_of
+from pdmd.benchmark.render.record.rows import rows_of
+from pdmd.benchmark.render.text import for_model_card
 from pdmd.benchmark.results.saved import read_saved
 from pdmd.media import write_video
 from tests.support.browser import needs_browser
+from tests.support.measured_pans import measured
 from tests.support.result_folders import N, flow, put, write
 
 
@@ -65,6 +70,61 @@ def test_a_replaced_baseline_without_stored_metrics_keeps_its_reason(tmp_path) -
     file.write_text(json.dumps(content))
     points = histories([file.parent])["motion"]
     assert [(point.model, point.reason) for point in points] == [("base", "first"), ("mogan", "faster")]
+
+
+def sharp_results(folder: Path) -> tuple[Path, Path]:
+    """The student is sharper in three prompts of four, but its arithmetic mean is lower."""
+    sharpness = np.resize([100.0, 100, 100, 2000], N)
+    student = np.where(sharpness < 1000, 1.2, 0.8) * sharpness
+    base = write(folder / "base", flow(1) | {"sharpness": sharpness})
+    return base, write(folder / "student", flow(1) | {"sharpness": student})
+
+
+def test_the_sharpness_is_one_figure_in_the_history_the_comparison_and_a_single_report(tmp_path) -> None:
+    """It fell in the history, and rose in the comparison."""
+    base, student = sharp_results(tmp_path)
+    expected = [(100**3 * 2000) ** 0.25, (120**3 * 1600) ** 0.25]
+    (row,) = [row for row in rows_of(pdmd.compare(base, student)) if row.title == "sharpness"]
+    assert row.means == pytest.approx(expected)
+    for folder in base, student:  # the second replaces the first, and with it the first's items.csv
+        accept(tmp_path / "baseline", folder, "better", report_only=True)
+    for folders in [base, student], [tmp_path / "baseline"]:
+        assert [point.values["sharpness"] for point in histories(folders)["motion"]] == pytest.approx(expected)
+    alone = report_of({"base": read_saved(base)})
+    assert [cells[1] for cells in alone.table.rows if cells[0] == "sharpness"] == [f"{expected[0]:.2f}"]
+
+
+def test_where_only_the_stored_mean_of_the_sharpness_is_known_it_has_another_name(tmp_path) -> None:
+    base, _ = sharp_results(tmp_path)
+    assert "sharpness, arithmetic mean (" in for_model_card(read_saved(base).result)
+    for folder in base, tmp_path / "student", base:
+        accept(tmp_path / "baseline", folder, "better", report_only=True)
+    file = tmp_path / "baseline/result.json"
+    content = json.loads(file.read_text())
+    content["provenance"]["accepted"][1]["replaced"]["metrics"].pop()  # as 0.18.0 stored them
+    file.write_text(json.dumps(content))
+    first, _, last = histories([file.parent])["motion"]
+    assert first.values["sharpness, arithmetic mean"] == pytest.approx(575)
+    assert "sharpness" not in first.values
+    assert last.is_rollback
+
+
+@needs_browser
+def test_a_history_with_a_rollback_plays_the_clips_of_each_baseline(cli, tmp_path, browser) -> None:
+    for name, speed in ("good", 4), ("slow", 1):
+        measured(tmp_path / "bench" / name, speed=lambda prompt, seed, speed=speed: speed)
+    for name, reason in ("good", "first"), ("slow", "cheaper"), ("good", "users saw slow clips"):
+        accept(tmp_path / "baseline", tmp_path / "bench" / name, reason, report_only=True)
+    assert cli("history", "baseline", "bench") == 0
+    window = browser(tmp_path / "history/history.html", 390)
+    assert "users saw slow clips" in window.see("document.querySelector('.baselines li:has(.rollback)').innerText")
+    window.see("figures = [...document.querySelectorAll('.samples figure')]; figures[1].scrollIntoView()")
+    assert window.see("figures.map(figure => figure.querySelector('b').innerText)") == ["good", "slow", "good"]
+    assert window.see("figures.map(figure => !!figure.querySelector('.rollback'))") == [False, False, True]
+    window.wait("figures.every(figure => figure.querySelector('video').played.length)")
+    first, slow, last = window.see("figures.map(figure => figure.querySelector('video').src)")
+    assert first == last != slow
+    assert window.see("document.documentElement.scrollWidth <= innerWidth")
 
 
 def test_a_prompt_of_a_baseline_is_not_called_unknown(tmp_path, refused) -> None:

@@ -131,6 +131,57 @@ def test_a_reversed_list_says_so_for_every_student(project, browser) -> None:
     assert (reader.see(first_head), reader.see(SHOWN_IDS)[-1]) == ("best first", "pig")
 
 
+def test_the_text_filter_finds_words_of_the_prompt_that_its_id_lacks(browser, tmp_path) -> None:
+    texts = {"p1": "A red Fox runs", "p2": "a fox sleeps", "p3": "a red car", "p4": "une forêt"}
+    results = []
+    for name, speed in ("base", 4), ("slow", 1):
+        results.append(measured(tmp_path / name, speed=lambda *_, speed=speed: speed, prompts=list(texts), text=texts))
+    report_on(results, tmp_path / "report")
+    reader = browser(tmp_path / "report/report.html", 1280)
+    for words, expected in ("fox", ["p1", "p2"]), ("fox RED", ["p1"]), ("FORÊT", ["p4"]), ("whale", []):
+        reader.see("search.select()")
+        reader.ask("Input.insertText", text=words)
+        assert sorted(reader.see(SHOWN_IDS)) == expected
+        assert reader.see("document.getElementById('no-match').checkVisibility()") == (not expected)
+
+
+def test_clips_that_do_not_fit_into_the_page_play_from_their_files(project, browser) -> None:
+    reader = browser(project / "report/report.html", 1280)
+    prompt = reader.see(SHOWN_IDS)[8]
+    click(reader, ".prompt-row:nth-child(9) button")
+    wait_until_it_plays(reader, ".opened")
+    clips = reader.see("[...document.querySelectorAll('.opened video')].map(clip => [clip.embedded, clip.currentSrc])")
+    assert clips == [["", (project / model / f"{prompt}-0.mp4").as_uri()] for model in ("base", "slow", "sound")]
+
+
+def test_long_clips_stay_in_step_also_after_one_has_stalled(browser, tmp_path) -> None:
+    results = []
+    for name, speed in ("base", 2), ("slow", 1):  # 20 seconds each
+        results.append(measured(tmp_path / name, frames=160, speed=lambda *_, speed=speed: speed, prompts=["cat"]))
+    report_on(results, tmp_path / "report")
+    reader = browser(tmp_path / "report/report.html", 1280)
+    reader.see("clips = [...document.querySelectorAll('.opening video')]")
+    in_step_after = (
+        "clips.every(clip => clip.currentTime > {} && Math.abs(clip.currentTime - clips[0].currentTime) < 0.1)"
+    )
+    reader.wait(in_step_after.format(0.5))
+    assert reader.see("clips.map(clip => clip.duration)") == [20, 20]
+
+    reader.see("clips[1].playbackRate = 0.5; clips[0].currentTime = 15")  # the second clip keeps falling behind
+    reader.wait(in_step_after.format(17))
+    reader.wait("clips.every(clip => clip.currentTime < 5)")  # they start again together
+    reader.wait(in_step_after.format(0.5))
+
+
+def test_the_advice_links_to_its_section_of_the_manual_on_the_page_itself(project, browser) -> None:
+    reader = browser(project / "report/report.html", 390)
+    assert reader.see("document.querySelector('.next a').innerText") == "docs/symptoms.md"
+    click(reader, ".next a")
+    reader.wait("document.querySelector(':target')?.getBoundingClientRect().top < innerHeight")
+    assert "--method phased" in reader.see("document.querySelector(':target').innerText")
+    assert reader.see("document.documentElement.scrollWidth <= innerWidth")
+
+
 def test_the_text_filter_finds_artefacts(project, browser) -> None:
     reader = browser(project / "report/report.html", 1280)
     click(reader, "#search")

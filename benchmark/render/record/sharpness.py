@@ -1,0 +1,55 @@
+"""Gives a result's sharpness as the geometric mean over its prompts, which is the figure that its gate judges.
+
+A result stores the arithmetic mean, which a few detailed scenes dominate. The two means can move in opposite
+directions: a published student's arithmetic mean fell from 657 to 639, while its geometric mean rose from 536 to 583.
+So wherever people read "sharpness", it is the geometric mean.
+"""
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+import numpy as np
+
+from ...metrics.table import SHARPNESS
+from ...results.judging import is_custom
+from ...results.saved import SavedResult
+from ...results.schema import Metric
+from ...results.values import prompt_means, values
+from ...samples.rounds import is_large_motion_suite
+from ...stats import t_interval
+
+#: The name under which a baseline's history stores the geometric mean, beside the arithmetic mean.
+GEOMETRIC = "geometric_sharpness"
+
+
+def with_geometric_sharpness(saved: SavedResult) -> list[Metric]:
+    """Return a result's metrics, plus the metric GEOMETRIC if it has the sharpness.
+
+    Raises UserError if the result is damaged.
+    """
+    result = saved.result
+    stored = result.metric(SHARPNESS)
+    if stored is None or is_custom(result, SHARPNESS) or not result.has_prompts:
+        return list(result.metrics)
+    sharpness = values(saved, SHARPNESS)
+    by_prompt = sharpness.averaged
+    if is_large_motion_suite(result.suite, len(by_prompt)):  # its gate compares single clips, and not their means
+        mean_logs = prompt_means({key: np.log(value) for key, value in sharpness.samples.items()})
+        by_prompt = {prompt: np.exp(mean_logs[prompt]) for prompt in by_prompt}
+    if not by_prompt:
+        return list(result.metrics)
+    logs = np.log(list(by_prompt.values()))
+    interval = t_interval(logs)
+    if interval:
+        interval = replace(interval, low=float(np.exp(interval.low)), high=float(np.exp(interval.high)))
+    return [*result.metrics, replace(stored, name=GEOMETRIC, value=float(np.exp(logs.mean())), interval=interval)]
+
+
+def as_shown(metrics: Sequence[Metric]) -> list[Metric]:
+    """Return the metrics with GEOMETRIC in place of the sharpness. Without it, the name says which mean that is."""
+    by_name = {metric.name: metric for metric in metrics}
+    if GEOMETRIC in by_name:
+        by_name[SHARPNESS] = replace(by_name.pop(GEOMETRIC), name=SHARPNESS)
+    elif SHARPNESS in by_name:
+        by_name[SHARPNESS] = replace(by_name[SHARPNESS], name=f"{SHARPNESS}, arithmetic mean")
+    return list(by_name.values())
