@@ -21,7 +21,7 @@ from ..judging.teacher_results import nfe_of
 from ..metrics.table import PICTURES_ALIKE, SHARPNESS, TOPICS, plain_title, title
 from ..results.reports import TABLE_CSV, TABLE_TEX
 from ..results.saved import SavedResult
-from ..results.schema import Metric, Result, is_undistilled
+from ..results.schema import Metric, Result
 from ..results.stored_user_metrics import spec_in, user_metrics_of
 from .formats.charts import figure
 from .formats.latex_text import escape
@@ -74,8 +74,11 @@ def paper_tables(results: Mapping[str, SavedResult], students: Sequence[Student]
     rows = []
     for label, saved in results.items():
         counts = [column.cells[label].n for column in metric_columns if label in column.cells]
-        rows.append(Row(label, saved.result, _role(label, saved, judged), min(counts, default=0), judged.get(label)))
-    columns = [*metric_columns, *_same_seed_columns(students), *_kept_columns(students)]
+        role = BASE if judged else ""  # without a comparison, there are no roles
+        if label in judged:
+            role = UNDISTILLED if judged[label].is_undistilled else STUDENT
+        rows.append(Row(label, saved.result, role, min(counts, default=0), judged.get(label)))
+    columns = [*metric_columns, *_columns_against_base(students)]
     return {TABLE_CSV: marked_csv(_csv(rows, columns)), TABLE_TEX: marked_latex(_latex(rows, columns))}
 
 
@@ -138,25 +141,29 @@ class Column:
         return f"{self.title} ({self.network})" if self.network else self.title
 
 
-def _role(label: str, saved: SavedResult, judged: Mapping[str, Student]) -> str:
-    """Return BASE, STUDENT or UNDISTILLED, or "" if no models were compared."""
-    if label not in judged:
-        return BASE if judged else ""
-    return UNDISTILLED if is_undistilled(saved.result) else STUDENT
-
-
 def _metric_columns(results: Mapping[str, SavedResult], judged: Mapping[str, Student]) -> list[Column]:
     """Return a column for each main metric of any result, and for each network that has measured that metric."""
     columns: dict[tuple[str, str], Column] = {}
     for name in main_metric_names(saved.result for saved in results.values()):
         for label, saved in results.items():
-            if metric := saved.result.metric(name):
-                network, code = _network(metric, saved.result), saved.record(name).code
-                # A user's metric, which has `code`, only ranks the models if it says which values are better.
-                direction = "" if code and not code.states_direction else metric.direction
-                column = Column(plain_title(name) if network else title(name), network, direction)
-                fails_on_quality = label in judged and judged[label].comparison.fails_on_quality
-                columns.setdefault((name, network), column).cells[label] = _metric_cell(metric, fails_on_quality)
+            metric = saved.result.metric(name)
+            if metric is None:
+                continue
+            network, code = _network(metric, saved.result), saved.record(name).code
+            # A user's metric, which has `code`, only ranks the models if it says which values are better.
+            direction = "" if code and not code.states_direction else metric.direction
+            head = plain_title(name) if network else title(name)
+            fails_on_quality = label in judged and judged[label].comparison.fails_on_quality
+            columns.setdefault((name, network), Column(head, network, direction)).cells[label] = Cell(
+                value=metric.value,
+                text=figure(metric.value, metric.unit, PERCENT_DECIMALS),
+                ends=interval_text(metric, PERCENT_DECIMALS),
+                low=metric.interval.low if metric.interval else None,
+                high=metric.interval.high if metric.interval else None,
+                n=metric.n,
+                estimator=metric.estimator,
+                may_be_inflated=(fails_on_quality and name in RAISED_BY_ARTEFACTS) or bool(blank_note(metric)),
+            )
     return list(columns.values())
 
 
@@ -176,45 +183,24 @@ def _network(metric: Metric, result: Result) -> str:
     return NETWORK_NAMES.get(spec.network or "", "")
 
 
-def _metric_cell(metric: Metric, fails_on_quality: bool) -> Cell:
-    return Cell(
-        value=metric.value,
-        text=figure(metric.value, metric.unit, PERCENT_DECIMALS),
-        ends=interval_text(metric, PERCENT_DECIMALS),
-        low=metric.interval.low if metric.interval else None,
-        high=metric.interval.high if metric.interval else None,
-        n=metric.n,
-        estimator=metric.estimator,
-        may_be_inflated=(fails_on_quality and metric.name in RAISED_BY_ARTEFACTS) or bool(blank_note(metric)),
-    )
-
-
-def _same_seed_columns(students: Sequence[Student]) -> list[Column]:
-    """Return the columns of --same-seed, such as the PSNR to the base's samples."""
+def _columns_against_base(students: Sequence[Student]) -> list[Column]:
+    # The columns of --same-seed, such as the PSNR to the base's samples.
     columns: dict[str, Column] = {}
     for student in students:
         for name, entry in student.same_seed.items():
             column = columns.setdefault(name, Column(name, "", entry.direction))
             column.cells[student.label] = Cell(entry.value, entry.text, entry.ends)
-    return list(columns.values())
 
-
-def _kept_columns(students: Sequence[Student]) -> list[Column]:
-    """Return columns such as "motion kept": the shares that answer the suite's question, and then the sharpness.
-
-    They have no best value, because artefacts raise these shares too.
-    """
-    nouns = [noun_of(student.main_change) for student in students if student.main_change]
-    columns = []
-    for noun in dict.fromkeys([*sorted(nouns), SHARPNESS]):
-        cells = {}
+    # The shares that answer the suite's question, such as "motion kept", and then that of the sharpness. They have no
+    # better direction, because artefacts raise them too.
+    nouns = sorted(noun_of(student.main_change) for student in students if student.main_change)
+    for noun in *nouns, SHARPNESS:
         for student in students:
             if kept := student.kept.get(noun):
+                column = columns.setdefault(f"{noun} kept", Column(f"{noun} kept", "", "", is_share=True))
                 text, ends = f"{100 * kept.share:.0f}\xa0%", f"{100 * kept.low:.0f} to {100 * kept.high:.0f}"
-                cells[student.label] = Cell(kept.share, text, ends, kept.low, kept.high)
-        if cells:
-            columns.append(Column(f"{noun} kept", "", "", cells, is_share=True))
-    return columns
+                column.cells[student.label] = Cell(kept.share, text, ends, kept.low, kept.high)
+    return list(columns.values())
 
 
 def _csv(rows: Sequence[Row], columns: Sequence[Column]) -> list[Sequence[object]]:
@@ -239,13 +225,18 @@ def _csv(rows: Sequence[Row], columns: Sequence[Column]) -> list[Sequence[object
 
 def _latex(rows: Sequence[Row], columns: Sequence[Column]) -> str:
     """Return the file's text. The head has the networks in a second line, and each model has its intervals there."""
-    columns = [*_count_columns(rows), *columns]
+    nfes = {row.label: nfe_of(row.result) for row in rows}
+    if any(nfes.values()):
+        columns = [Column("NFE", "", "", {label: Cell(nfe, str(nfe)) for label, nfe in nfes.items() if nfe}), *columns]
+    if len({row.n for row in rows}) > 1:  # otherwise the caption has the number of prompts
+        columns = [Column("n", "", "", {row.label: Cell(row.n, str(row.n)) for row in rows}), *columns]
     titles = [escape(column.title[:1].upper() + column.title[1:]) + ARROWS[column.direction] for column in columns]
     networks = [f"({column.network})" if column.network else "" for column in columns]
     body = []
     for row in rows:
         body.append(_line(escape(row.name), [_value(column, row.label, rows) for column in columns]))
-        intervals = [_interval(column.cells.get(row.label)) for column in columns]
+        cells = [column.cells.get(row.label) for column in columns]
+        intervals = [rf"{{\scriptsize ({_number(cell.ends)})}}" if cell and cell.ends else "" for cell in cells]
         if any(intervals):
             body.append(_line("", intervals))
     return Template(LATEX).substitute(
@@ -256,14 +247,6 @@ def _latex(rows: Sequence[Row], columns: Sequence[Column]) -> str:
     )
 
 
-def _count_columns(rows: Sequence[Row]) -> list[Column]:
-    """Return a column with the numbers of prompts if they differ, and a column with the NFE if any is known."""
-    prompts = {row.label: Cell(row.n, str(row.n)) for row in rows}
-    nfes = {row.label: Cell(nfe, str(nfe)) for row in rows if (nfe := nfe_of(row.result))}
-    columns = [Column("n", "", "", prompts)] if len({row.n for row in rows}) > 1 else []
-    return [*columns, Column("NFE", "", "", nfes)] if nfes else columns
-
-
 def _line(first: str, others: Sequence[str]) -> str:
     return " & ".join([first, *others]) + r" \\"
 
@@ -271,10 +254,6 @@ def _line(first: str, others: Sequence[str]) -> str:
 def _number(text: str) -> str:
     """Return a number as LaTeX, with a true minus sign."""
     return escape(text).replace("-", "$-$")
-
-
-def _interval(cell: Cell | None) -> str:
-    return rf"{{\scriptsize ({_number(cell.ends)})}}" if cell and cell.ends else ""
 
 
 def _value(column: Column, label: str, rows: Sequence[Row]) -> str:

@@ -3,7 +3,8 @@
 The "opening" is the group of samples right below the verdict. It shows the verdict's cause, if samples can show it.
 
 report_page.py   puts the page together: the verdict, the opening, the metrics, and the table of all prompts
-prompt_table.py  the rows and columns of that table
+opening.py       chooses the opening's samples
+prompt_table.py  the rows and columns of the table
 prompts.py       the scenes that its rows open, and which of their samples are embedded
 scenes.py        a scene: all models' samples of one prompt. The opening is a scene, and each row opens one
 tiles.py         a tile: one sample in a scene, which is embedded in the page or linked to its file

@@ -3,7 +3,7 @@ metric. A student's cells have its changes against the base. For a model without
 
 import math
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from ...artefacts.faults import TITLES
 from ...judging.change_records import Change, PromptChange
@@ -49,31 +49,17 @@ class PromptTable:
 
 def prompt_table(order: WorstFirst) -> PromptTable:
     """Return the table of `order.model`. The metric that orders the prompts has the first column."""
-    model = order.model
+    model, caption = order.model, order.reason
     if not model.saved.result.has_prompts:  # its rows are groups of samples, whose values mean nothing alone
-        return PromptTable(order, order.reason, {}, {})
+        return PromptTable(order, caption, {}, {})
     columns = _changes(model, order.metric) if isinstance(model, Student) else _values(model, order.metric)
-    artefacts = {TITLES.get(artefact.name, artefact.name): artefact for artefact in _artefacts_with_files(model)}
-    return PromptTable(order, _caption(order), {head: cells for head, cells in columns.items() if cells}, artefacts)
 
-
-def _caption(order: WorstFirst) -> str:
-    """Add the unit of the loss to the order's reason, since one student's may be absolute and another's relative."""
-    if isinstance(order.model, Student) and not order.artefact:
-        for change in order.model.comparison.changes:
-            if change.metric == order.metric and change.scale == Ratio.name:
-                return f"{order.reason}, in {change.unit if loss_basis(change) is Basis.MEAN else 'per cent'}"
-    return order.reason
-
-
-def _artefacts_with_files(model: Model) -> list[Artefact]:
-    """Return a model's artefacts, with the affected samples in their `files`, so that a tag can open the right seed.
-
-    A student's artefacts have only the ids of prompts there, so the files are taken from its comparison's counts.
-    """
-    counts = model.comparison.faults if isinstance(model, Student) else ()
-    files = {count.name: count.affected_files for count in counts}
-    return [replace(artefact, files=files.get(artefact.name) or artefact.files) for artefact in model.artefacts]
+    # The caption names the unit of the loss, since one student's may be absolute and another's relative.
+    for change in model.comparison.changes if isinstance(model, Student) else ():
+        if change.metric == order.metric and change.scale == Ratio.name and not order.artefact:
+            caption += f", in {change.unit if loss_basis(change) is Basis.MEAN else 'per cent'}"
+    artefacts = {TITLES.get(artefact.name, artefact.name): artefact for artefact in model.artefacts}
+    return PromptTable(order, caption, {head: cells for head, cells in columns.items() if cells}, artefacts)
 
 
 def _values(model: Model, first_metric: str) -> dict[str, dict[str, Cell]]:

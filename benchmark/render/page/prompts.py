@@ -64,8 +64,9 @@ def prompts_of(models: Sequence[Model], orders: Sequence[WorstFirst], maker: Til
             first_scene = {order.model.label: worst_column(models[0], order, columns) for order in orders}
         scenes = []
         for index, shown in enumerate(columns_by_scene):
-            worst_left = max(0, worst_count - number)
-            scenes.append(_scene(models, shown, maker, worst_left if index == first_scene[label] else None))
+            opens_first = index == first_scene[label]
+            worst_left = max(0, worst_count - number) if opens_first else 0
+            scenes.append(_scene(models, shown, maker, opens_first, worst_left))
         one_row_per_seed = [next(iter(column.values())) for column in columns]
         text = one_row_per_seed[0]["prompt"] if columns else ""
         seeds = [row["seed"] for row in one_row_per_seed]
@@ -73,17 +74,19 @@ def prompts_of(models: Sequence[Model], orders: Sequence[WorstFirst], maker: Til
     return prompts
 
 
-def _scene(models: Sequence[Model], columns: Sequence[Column], maker: TileMaker, worst_left: int | None) -> Scene:
+def _scene(
+    models: Sequence[Model], columns: Sequence[Column], maker: TileMaker, opens_first: bool, worst_left: int
+) -> Scene:
     """Return the scene of these columns. Light files are embedded, and heavy files are linked.
 
-    The scene that a row opens first can get more, and `worst_left` is None for a prompt's other scenes. It says how
-    many of the worst prompts still need a scene, including this one, so it is 0 once they all have theirs.
+    Only the scene that a row `opens_first` can get more. If it is that of one of the worst prompts, `worst_left` says
+    how many of them still need a scene, including this one. Otherwise `worst_left` is 0.
     """
     rows = [row for column in columns for row in column.values()]
 
     # All heavy samples of a scene get previews, or none does. Those of images and tiny clips are quick to make.
     is_quick = all(preview_seconds(row) == MIN_SECONDS for row in rows)
-    has_previews = worst_left is not None and (worst_left > 0 or is_quick) and maker.has_time_for(rows)
+    has_previews = opens_first and (worst_left > 0 or is_quick) and maker.has_time_for(rows)
     preview: PreviewSize | None = "small" if has_previews else None
 
     # The worst prompts share the bytes that are left, and a file that fits its share is embedded whole. If there is no

@@ -19,10 +19,10 @@ from ..record.rows import HEAD
 from ..record.worst import worst_first, worst_first_alone
 from ..wording.advice import Link
 from ..wording.numbers import counted, prompt_count
+from .opening import opening
 from .plots import decay_plot, forest
 from .prompt_table import prompt_table
 from .prompts import MAX_ROWS, PREVIEWED_PROMPTS, prompts_of
-from .scenes import opening
 from .tiles import USUAL_SECONDS, TileMaker
 
 MAX_ANSWERS = 3  # students' verdicts above the opening; more would push it off the first screen

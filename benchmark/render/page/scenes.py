@@ -1,9 +1,6 @@
-"""Chooses the samples of a "scene", the part of a report's HTML page that shows one prompt in all models.
+"""Arranges one prompt's samples in all models as a "scene" of a report's HTML page.
 
-The scene at the top of the page, right below the verdict, is the "opening". Each row of the table of all prompts opens
-further scenes. A scene consists of "tiles", one for each sample. A tile embeds its sample's file in the page, or only
-links to it. A linked sample may get an embedded "preview", a smaller copy. `TileMaker` keeps the page's budgets of
-bytes and of time for this. In a list of `models`, the base comes first.
+A scene has a "tile" for each sample (tiles.py). In a list of `models`, the base comes first.
 
 A scene has one of two layouts. Clips of the motion suites stand side by side, one seed at a time. Images, and the clips
 of the diversity suite, form a grid with a row for each model and a column for each seed, in which a collapse shows.
@@ -11,26 +8,19 @@ of the diversity suite, form a grid with a row for each model and a column for e
 
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from itertools import chain
 
 from pdmd.errors import listed
 
-from ...artefacts.faults import DRIFTING
-from ...metrics.table import SUBJECT_MOTION, parse_name
 from ...results.saved import seed_of
 from ...results.stored_user_metrics import spec_in
 from ...suites import DIVERSITY
-from ..formats.embedded_media import MEDIA_BYTES
 from ..record.models import Model
 from ..record.worst import WorstFirst
-from . import strips
-from .tiles import Row, Tile, TileMaker, is_tiny, preview_seconds
+from .tiles import Row, Tile, is_tiny
 
 MAX_SEEDS = 16  # of a prompt
-OPENING_SEEDS, OPENING_SEEDS_IF_TINY = 4, 8  # the columns of a grid in the opening; toy models have tiny samples
-OPENING_BYTES = MEDIA_BYTES // 3  # of the opening's files together
-MAX_SECONDS_IF_LARGE = 0.75  # a clip whose preview takes longer to encode only gets a small one in the opening
 
 #: The samples of one seed, by their model's label.
 Column = Mapping[str, Row]
@@ -51,63 +41,6 @@ class Scene:
         return any(tile and is_tiny(tile.row) for tile in chain(*self.tiles.values()))
 
 
-@dataclass(frozen=True)
-class Opening:
-    """The scene at the top of the page.
-
-    reason  why this prompt is shown, such as "clips that stand still" or "near the median"
-    prompt  the prompt's text, or else its name
-    seeds   such as "4 of 5 seeds" if a grid does not show all seeds; otherwise empty
-    legend  explains the frames that are drawn below the clips; may be empty
-    """
-
-    scene: Scene
-    reason: str
-    prompt: str
-    seeds: str
-    legend: str
-
-
-def opening(models: Sequence[Model], order: WorstFirst, maker: TileMaker) -> Opening | None:
-    """Return the worst prompt's scene if it shows the cause of a verdict, and otherwise the scene of a median prompt.
-
-    `order` has one model's prompts, worst first. A model whose samples are gone, as those of a stored baseline are, is
-    left out. Without any samples, return None.
-    """
-    if not order.ids:
-        return None
-    prompt_id = order.ids[0 if order.shows_cause else len(order.ids) // 2]
-    columns = _opening_columns(models, order, columns_of(models, prompt_id))
-    if not columns:
-        return None
-    first_row = next(iter(columns[0].values()))
-
-    # Two causes are hard to see in a playing clip, so each clip gets a strip of its frames: decay over time
-    # (DRIFTING), and a loss in the motion of the subjects.
-    draw_strip, legend = None, ""
-    if order.artefact == DRIFTING:
-        draw_strip = strips.over_time
-    elif order.shows_cause and not order.artefact and parse_name(order.metric).quantity == SUBJECT_MOTION:
-        draw_strip, legend = strips.with_tinted_subjects, strips.ABOUT_THE_TINT
-
-    bytes_each = OPENING_BYTES // (len(models) * len(columns))
-    is_large = len(columns) == 1 and preview_seconds(first_row) <= MAX_SECONDS_IF_LARGE
-    tiles: dict[str, list[Tile | None]] = {}
-    for model in models:
-        for row in (column[model.label] for column in columns if model.label in column):
-            tile = maker.opening_tile(model.saved, row, bytes_each, preview="large" if is_large else "small")
-            if not tile.problem:
-                strip = draw_strip(model.saved, row) if draw_strip and tile.is_clip else ""
-                tiles.setdefault(model.label, []).append(replace(tile, strip=strip))
-    reason = order.reason
-    if not order.shows_cause:
-        reason = "near the median" if order.metric else "example"
-    seed_count = max(len(model.saved.by_prompt.get(prompt_id, ())) for model in models)
-    seeds = f"{len(columns)} of {seed_count} seeds" if is_grid(models, columns) and len(columns) < seed_count else ""
-    prompt = first_row["prompt"] or name_of(order.model, prompt_id)
-    return Opening(Scene(tiles), reason, prompt, seeds, legend) if tiles else None
-
-
 def name_of(model: Model, prompt_id: str) -> str:
     """Return the name of a prompt whose text is unknown. That is usually its id.
 
@@ -117,19 +50,6 @@ def name_of(model: Model, prompt_id: str) -> str:
     has_files_as_ids = any(row["id"] == row["file"] for row in model.saved.items)
     files = [row["file"] for row in model.saved.by_prompt.get(prompt_id, ()) if row["file"]]
     return listed(files) if has_files_as_ids and files else prompt_id
-
-
-def _opening_columns(models: Sequence[Model], order: WorstFirst, columns: Sequence[Column]) -> list[Column]:
-    """Return the worst seed's column, or for a grid the first few columns, which include the worst seed's."""
-    if not columns:
-        return []
-    worst = columns[worst_column(models[0], order, columns) if order.shows_cause else 0]
-    if not is_grid(models, columns):
-        return [worst]
-    # Only the seeds that the most models have: two samples beside three would look like a collapse.
-    shared = [column for column in columns if len(column) == len(columns[0])]
-    shown = shared[: OPENING_SEEDS_IF_TINY if any(map(is_tiny, worst.values())) else OPENING_SEEDS]
-    return shown if worst in shown else [*shown[:-1], worst]
 
 
 def columns_of(models: Sequence[Model], prompt_id: str) -> Sequence[Column]:

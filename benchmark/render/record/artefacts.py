@@ -4,7 +4,7 @@ A count by itself is no alarm, because good models have artefacts too. Only a co
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from itertools import compress
 
 from pdmd.errors import listed
@@ -23,7 +23,7 @@ class Artefact:
     name         its key in artefacts/faults.py
     description  what such samples do, such as "stand still"
     prompts      the ids of these samples
-    files        the names under which a report lists them
+    files        their files
 
     Only a comparison sets the other fields:
 
@@ -78,9 +78,16 @@ def judged_artefacts(saved: SavedResult, comparison: Comparison, base_ids: Mappi
         if check.is_repeat or is_guess or misses_samples or not count.student:
             continue
         prompts = [base_ids.get(prompt, prompt) for prompt in count.prompts]
-        listed_names = count.prompts  # a count lists its samples by prompt, and not by file
-        artefact = Artefact(count.name, count.description, count.student, count.total, prompts, listed_names)
-        artefacts[count.name] = replace(artefact, in_base=count.base, status=check.status)
+        artefacts[count.name] = Artefact(
+            count.name,
+            count.description,
+            count.student,
+            count.total,
+            prompts,
+            count.affected_files,
+            in_base=count.base,
+            status=check.status,
+        )
     return list(artefacts.values())
 
 

@@ -17,7 +17,7 @@ from ..wording.remarks import remarks_of
 from ..wording.shares import changes_by_topic, main_change, noun_of, share_kept
 from ..wording.summary import further_findings, sensitivity_words
 from . import results
-from .artefacts import Artefact, artefacts_of, judged_artefacts
+from .artefacts import Artefact, judged_artefacts
 from .rows import Row, rows_of
 
 #: If a model fails on quality, a higher value in these topics is no gain.
@@ -30,17 +30,28 @@ class Model:
 
     label         the name under which the report shows it
     saved         the result with its samples; a student's samples have the ids of their partners in the base
-    not_measured  a line for each metric that it lacks
-    problems      a line for each sample that could not be measured in full
-    facts         how it was made, by heading
+    artefacts     how many of its samples have each visible artefact
     """
 
     label: str
     saved: SavedResult
     artefacts: Sequence[Artefact]
-    not_measured: Sequence[str]
-    problems: Sequence[str]
-    facts: Mapping[str, str]
+
+    @property
+    def not_measured(self) -> list[str]:
+        """A line for each metric that the result lacks."""
+        return results.not_measured(self.saved.result)
+
+    @property
+    def problems(self) -> list[str]:
+        """A line for each sample or file that could not be measured in full, with the reasons."""
+        problems = self.saved.result.problems
+        return [f"{sample}: {'; '.join(sorted(set(reasons.values())))}" for sample, reasons in problems.items()]
+
+    @property
+    def facts(self) -> dict[str, str]:
+        """How the result was made, by heading."""
+        return results.facts(self.saved.result)
 
 
 @dataclass(frozen=True)
@@ -72,7 +83,7 @@ class Student(Model):
     main_change  the change that answers the suite's question
     kept         its shares of the base, by names such as "motion" and "typical motion"
     method       how it was compared, which does not change the answer
-    base_ids     maps the comparison's ids to the base's own ids; usually empty (see the end of this file)
+    base_ids     maps the comparison's ids to the base's own ids; usually empty
     same_seed    with --same-seed, its PSNR, SSIM and LPIPS to the base's samples, by title
     """
 
@@ -121,19 +132,23 @@ class Student(Model):
         return is_higher and self.comparison.fails_on_quality and noun.endswith(RAISED_BY_ARTEFACTS)
 
 
-def model_of(label: str, saved: SavedResult) -> Model:
-    return Model(label, saved, artefacts_of(saved), *_descriptions(saved))
-
-
 def student_of(label: str, saved: SavedResult, base: SavedResult, comparison: Comparison, refusal: str = "") -> Student:
     """Return the student with the result `saved`. `refusal` says why it has no verdict, if it has none."""
-    base_ids = _ids_in_base(base, comparison)
-    saved = _with_ids_of_base(saved, comparison, base_ids)
+    # A sample's id is usually that of its prompt. Without prompts it is the file's name, which may differ between two
+    # folders, so a comparison may have renamed the ids. A report calls every sample by its partner's id in the base.
+    compared, base_ids = comparison.results, {}
+    if compared.base.renamed:
+        id_in_base = {row["file"]: row["id"] for row in base.items}
+        base_ids = {compared_id: id_in_base[file] for compared_id, file in compared.base.first("file").items()}
+    if compared.base.renamed or compared.student.renamed:
+        new_ids = {row["file"]: base_ids.get(row["id"], row["id"]) for row in compared.student.items}
+        saved = saved.with_samples(
+            [replace(sample, id=new_ids.get(sample.file, sample.id)) for sample in saved.samples]
+        )
     return Student(
         label,
         saved,
         judged_artefacts(saved, comparison, base_ids),
-        *_descriptions(saved),
         comparison=comparison,
         status="" if refusal else comparison.verdict,
         answer=f"no verdict: {refusal}" if refusal else str(headline_of(comparison)),
@@ -146,11 +161,6 @@ def student_of(label: str, saved: SavedResult, base: SavedResult, comparison: Co
         method=_method(comparison),
         base_ids=base_ids,
     )
-
-
-def _descriptions(saved: SavedResult) -> tuple[list[str], list[str], dict[str, str]]:
-    """Return a Model's last three fields: `not_measured`, `problems` and `facts`."""
-    return results.not_measured(saved.result), results.problems_of(saved.result), results.facts(saved.result)
 
 
 def shares_kept(comparison: Comparison) -> dict[str, ShareOfBase]:
@@ -185,28 +195,3 @@ def _method(comparison: Comparison) -> list[str]:
         facts = origin.model, origin.settings, origin.created, origin.commit and f"commit {origin.commit}", origin.path
         lines.append(f"{side}: {'; '.join(filter(None, facts))}")
     return lines
-
-
-# A sample's id is usually that of its prompt. Without prompts it is the file's name, which may differ between two
-# folders, so each comparison may rename the ids on either side.
-
-
-def _ids_in_base(base: SavedResult, comparison: Comparison) -> dict[str, str]:
-    """Return the base's own id for each id that the comparison uses, or {} if the comparison has not renamed them."""
-    compared_base = comparison.results.base
-    if not compared_base.renamed:
-        return {}
-    id_by_file = {row["file"]: row["id"] for row in base.items}
-    first_file_by_id = compared_base.first("file")
-    return {compared_id: id_by_file[file] for compared_id, file in first_file_by_id.items()}
-
-
-def _with_ids_of_base(student: SavedResult, comparison: Comparison, base_ids: Mapping[str, str]) -> SavedResult:
-    """Return the student's result with each sample under its partner's id, so that a page can show them together."""
-    compared = comparison.results
-    if not (compared.base.renamed or compared.student.renamed):
-        return student
-    id_by_file = {row["file"]: base_ids.get(row["id"], row["id"]) for row in compared.student.items}
-    return student.with_samples(
-        [replace(sample, id=id_by_file.get(sample.file, sample.id)) for sample in student.samples]
-    )

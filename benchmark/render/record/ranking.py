@@ -29,36 +29,9 @@ SHARE_TOLERANCE = 0.03
 
 
 def ranking_of(students: Sequence[Student]) -> tuple[list[Student], str]:
-    """Return the students from best to worst, and that order in words, or "" if fewer than two can be ranked.
-
-    A student whose figure is missing, or may come from artefacts, is not ranked and comes last.
-    """
-    changes = _comparable_changes(students)
-    ranked = [student for student in students if student.label in changes]
-    higher_is_better = all(change.direction == "higher" for change in changes.values())
-    ranked.sort(key=lambda student: changes[student.label].judged.change, reverse=higher_is_better)
-    unranked = [student for student in students if student.label not in changes]
-    if len(ranked) < 2:
-        return ranked + unranked, ""
-
-    best = changes[ranked[0].label]
-    entries = [_with_figure(student, changes[student.label]) for student in ranked]
-    sentences = [f"Ranked by {noun_of(best) or plain_title(best.metric)}: {', '.join(entries)}."]
-    ties = [f"{one.label} from {other.label}" for one, other in pairwise(ranked) if not _can_tell_apart(one, other)]
-    if len(ranked) > 2 and len(ties) == len(ranked) - 1:
-        sentences.append("The samples cannot tell any of them from the next.")
-    elif ties:
-        sentences.append(f"The samples cannot tell {', nor '.join(ties)}.")
-    if unranked:
-        sentences.append(f"Not ranked: {with_and([student.label for student in unranked])}.")
-    return ranked + unranked, " ".join(sentences)
-
-
-def _comparable_changes(students: Sequence[Student]) -> dict[str, Change]:
-    """Return the change that answers the suite's question, by label, for the students that can be ranked by it.
-
-    All these changes are of the same metric as the first student's.
-    """
+    """Return the students from best to worst, and that order in words, or "" if fewer than two can be ranked."""
+    # A student is ranked by the change that answers the suite's question. It is not ranked, and comes last, if it
+    # lacks that change, has it in another metric than the first student, or may owe it to artefacts.
     changes: dict[str, Change] = {}
     for student in students:
         change = student.main_change
@@ -67,15 +40,32 @@ def _comparable_changes(students: Sequence[Student]) -> dict[str, Change]:
         is_same_metric = all(other.metric == change.metric for other in changes.values())
         if is_same_metric and not may_be_inflated(change, student.comparison):
             changes[student.label] = change.on_basis(change.main_figure.basis)
-    return changes
+    ranked = [student for student in students if student.label in changes]
+    unranked = [student for student in students if student.label not in changes]
+    higher_is_better = all(change.direction == "higher" for change in changes.values())
+    ranked.sort(key=lambda student: changes[student.label].judged.change, reverse=higher_is_better)
+    if len(ranked) < 2:
+        return ranked + unranked, ""
 
+    # Each entry is like "sgts (42 %, FAILED)". A metric without a share gives its difference from the base.
+    entries = []
+    for student in ranked:
+        change = changes[student.label]
+        share = estimated_share(change) if noun_of(change) else None
+        figure = amount(change.judged.change, change.scale, sign="+") if share is None else f"{100 * share:.0f} %"
+        verdict = "" if student.status in (PASSED, "") else f", {word(student.status)}"
+        entries.append(f"{student.label} ({figure}{verdict})")
+    best = changes[ranked[0].label]
+    sentences = [f"Ranked by {noun_of(best) or plain_title(best.metric)}: {', '.join(entries)}."]
 
-def _with_figure(student: Student, change: Change) -> str:
-    """Return an entry such as "sgts (42 %, FAILED)". A metric without a share gives its difference from the base."""
-    share = estimated_share(change) if noun_of(change) else None
-    figure = amount(change.judged.change, change.scale, sign="+") if share is None else f"{100 * share:.0f} %"
-    verdict = "" if student.status in (PASSED, "") else f", {word(student.status)}"
-    return f"{student.label} ({figure}{verdict})"
+    ties = [f"{one.label} from {other.label}" for one, other in pairwise(ranked) if not _can_tell_apart(one, other)]
+    if len(ranked) > 2 and len(ties) == len(ranked) - 1:
+        sentences.append("The samples cannot tell any of them from the next.")
+    elif ties:
+        sentences.append(f"The samples cannot tell {', nor '.join(ties)}.")
+    if unranked:
+        sentences.append(f"Not ranked: {with_and([student.label for student in unranked])}.")
+    return ranked + unranked, " ".join(sentences)
 
 
 def _can_tell_apart(one: Student, other: Student) -> bool:

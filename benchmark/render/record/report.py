@@ -19,8 +19,8 @@ from ..wording.advice import Link
 from ..wording.numbers import counted, prompt_count, with_and
 from ..wording.remarks import reservations
 from ..wording.summary import further_findings
-from .artefacts import lines_on_artefacts, lines_on_ruined_clips
-from .models import Model, SameSeedValue, Student, model_of, student_of
+from .artefacts import artefacts_of, lines_on_artefacts, lines_on_ruined_clips
+from .models import Model, SameSeedValue, Student, student_of
 from .paper import note_on_lacking_metrics
 from .ranking import against_undistilled, ranking_of
 from .results import blank_notes, samples_not_in_means, summary
@@ -104,14 +104,14 @@ def report_of(
             student = student_of(label, saved, base, verdict.comparison, verdict.refusal)
             models.append(replace(student, same_seed=(same_seed or {}).get(label, {})))
         else:
-            models.append(model_of(label, saved))
+            models.append(Model(label, saved, artefacts_of(saved)))
     return _report(models)
 
 
 def report_of_comparison(comparison: Comparison) -> Report:
     base = comparison.results.base
     student = student_of(comparison.student.model, comparison.results.student, base, comparison)
-    return _report([model_of(comparison.base_label, base), student])
+    return _report([Model(comparison.base_label, base, artefacts_of(base)), student])
 
 
 def _report(models: Sequence[Model]) -> Report:

@@ -74,11 +74,6 @@ def samples_not_in_means(result: Result) -> list[str]:
     return lines
 
 
-def problems_of(result: Result) -> list[str]:
-    """Return a line for each sample or file that has problems, with its name and the reasons."""
-    return [f"{sample}: {'; '.join(sorted(set(reasons.values())))}" for sample, reasons in result.problems.items()]
-
-
 def not_measured(result: Result) -> list[str]:
     """Return a line for each metric that a result lacks, with the reason and the way to measure it."""
     lines = []

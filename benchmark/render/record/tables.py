@@ -21,7 +21,7 @@ from itertools import chain, compress
 from ...artefacts.faults import FAULTS
 from ...judging.checks import FAILED, word
 from ...metrics.table import SHARPNESS, TABLE_NOUNS, title
-from ...results.schema import Metric, Result
+from ...results.schema import Metric
 from ...samples.speed import rounded
 from ..formats.charts import figure
 from ..wording.shares import noun_of
@@ -50,8 +50,14 @@ class Table:
 
 def tables_of(models: Sequence[Model], students: Sequence[Student]) -> tuple[Table, list[Table]]:
     """Return the whole table, and its forms for the screen, the widest first. `models` includes the students."""
-    if not students:
-        table = _table_of_metrics(models)
+    if not students:  # there is usually one model, but there may be several whose results have no samples to compare
+        lines = []
+        for model in models:
+            prefix = f"{model.label}: " if len(models) > 1 else ""
+            for metric in as_shown(with_geometric_sharpness(model.saved)):
+                count = f"{metric.n} of {model.saved.result.planned}"
+                lines.append([prefix + title(metric.name), _mean(metric), interval_text(metric) or ABSENT, count])
+        table = Table(["metric", "mean", "95 % interval", "n"], lines)
         return table, [table]
     if len(students) == 1:
         same_seed_rows = [Row(name, change=str(value), is_key=True) for name, value in students[0].same_seed.items()]
@@ -66,18 +72,6 @@ def tables_of(models: Sequence[Model], students: Sequence[Student]) -> tuple[Tab
 
 def table_of_rows(rows: Sequence[Row]) -> Table:
     return Table(HEAD, [row.cells for row in rows], [row.status for row in rows])
-
-
-def _table_of_metrics(models: Sequence[Model]) -> Table:
-    """Return a row for each metric of each model. There is usually one model, but there may be several whose results
-    have no samples to compare."""
-    rows = []
-    for model in models:
-        result = model.saved.result
-        for metric in as_shown(with_geometric_sharpness(model.saved)):
-            name = f"{model.label}: {title(metric.name)}" if len(models) > 1 else title(metric.name)
-            rows.append([name, _mean(metric), interval_text(metric) or ABSENT, f"{metric.n} of {result.planned}"])
-    return Table(["metric", "mean", "95 % interval", "n"], rows)
 
 
 def _mean(metric: Metric) -> str:
@@ -127,74 +121,58 @@ def _table_of_columns(columns: Sequence[_Column], statuses: Sequence[str], min_p
 
 
 def _columns_of_models(base: Model, students: Sequence[Student]) -> list[_Column]:
-    """Return all columns in which some model has a value."""
+    """Return all columns in which some model has a value, from left to right."""
     models = base, *students
     results = [model.saved.result for model in models]
-    verdicts = ["base", *(word(student.status) or ABSENT for student in students)]
-    columns = [
-        _plain_column("model", _Priority.ALWAYS, [model.label for model in models]),
-        *_columns_of_samples(results),
-        *_columns_of_costs(results, students),
-        *_columns_of_means(results, students),
-        *_columns_of_shares(students),
-        *_columns_of_same_seed(students),
-        _plain_column("verdict", _Priority.ALWAYS, verdicts),
+    columns = [_plain_column("model", _Priority.ALWAYS, [model.label for model in models])]
+
+    # The numbers of prompts and seeds, if they may differ. A result has no seeds if they are not known.
+    if any(result.stopped_early for result in results):
+        columns.append(_plain_column("prompts", _Priority.ALWAYS, [result.expected for result in results]))
+    seed_counts = [len(result.made.suite.seeds) for result in results]
+    if len(set(seed_counts) - {0}) > 1:
+        columns.append(_plain_column("seeds", _Priority.ALWAYS, seed_counts))
+
+    # What each model costs. A time with a `doubt` is unreliable, and is not shown.
+    speeds = [result.speed for result in results]
+    seconds = [rounded(speed.seconds) if speed and not speed.doubt else "" for speed in speeds]
+    speedups = [None, *(student.comparison.speedup for student in students)]
+    factors = [speedup.end_to_end if speedup and not speedup.doubt else None for speedup in speedups]
+    columns += [
+        _plain_column("NFE", _Priority.HIGH, [speed and speed.network_calls for speed in speeds]),
+        _plain_column("seconds", _Priority.FILES_ONLY, seconds),
+        _plain_column("speed-up", _Priority.MEDIUM, [factor and f"{rounded(factor)}x" for factor in factors]),
     ]
+
+    # The means of the main metrics. The metric that the suite asks about stays on the screen longest.
+    asked_about = [student.main_change.metric for student in students if student.main_change]
+    for name in main_metric_names(results):
+        metrics = [result.metric(name) for result in results]
+        cells = [(_mean(metric), interval_text(metric)) if metric else (ABSENT, "") for metric in metrics]
+        priority = _Priority.LOW if name in asked_about else _Priority.LOWEST
+        columns.append(_Column(title(name), priority, cells, interval_priority=_Priority.FILES_ONLY))
+
+    # What each student keeps of the base, such as "motion kept".
+    for noun in dict.fromkeys(chain.from_iterable(student.kept for student in students)):
+        priority = max(_priority_of_share(student, noun) for student in students)
+        cells = [("100 %", ""), *(_share_cell(student, noun) for student in students)]
+        interval_priority = _Priority.HIGH if priority >= _Priority.HIGH else _Priority.LOW
+        columns.append(_Column(f"{noun} kept", priority, cells, interval_priority))
+
+    # What the user has asked for with --same-seed, such as the PSNR to the base's samples.
+    for head in dict.fromkeys(chain.from_iterable(student.same_seed for student in students)):
+        values = [None, *(student.same_seed.get(head) for student in students)]
+        cells = [(value.text, value.ends) if value else (ABSENT, "") for value in values]
+        columns.append(_Column(head, _Priority.ALWAYS, cells, interval_priority=_Priority.MEDIUM))
+
+    verdicts = ["base", *(word(student.status) for student in students)]
+    columns.append(_plain_column("verdict", _Priority.ALWAYS, verdicts))
     return [column for column in columns if any(text != ABSENT for text, _ in column.cells)]
 
 
 def _plain_column(head: str, priority: _Priority, values: Sequence[object]) -> _Column:
     """Return a column without intervals."""
     return _Column(head, priority, [(str(value or ABSENT), "") for value in values])
-
-
-def _columns_of_samples(results: Sequence[Result]) -> list[_Column]:
-    """Return a column of the numbers of prompts if a model has stopped early, and of seeds if their numbers differ."""
-    columns = []
-    if any(result.stopped_early for result in results):
-        columns.append(_plain_column("prompts", _Priority.ALWAYS, [result.expected for result in results]))
-    seed_counts = [len(result.made.suite.seeds) for result in results]  # 0 if the seeds are not known
-    if len(set(seed_counts) - {0}) > 1:
-        columns.append(_plain_column("seeds", _Priority.ALWAYS, seed_counts))
-    return columns
-
-
-def _columns_of_costs(results: Sequence[Result], students: Sequence[Student]) -> list[_Column]:
-    """Return the columns of the NFE, the time and the speed-up. A time with a `doubt` is unreliable, and not shown."""
-    speeds = [result.speed for result in results]
-    seconds = [rounded(speed.seconds) if speed and not speed.doubt else "" for speed in speeds]
-    factors = [""]  # the base has no speed-up
-    for speedup in (student.comparison.speedup for student in students):
-        factor = speedup.end_to_end if speedup and not speedup.doubt else None
-        factors.append(f"{rounded(factor)}x" if factor else "")
-    return [
-        _plain_column("NFE", _Priority.HIGH, [speed and speed.network_calls for speed in speeds]),
-        _plain_column("seconds", _Priority.FILES_ONLY, seconds),
-        _plain_column("speed-up", _Priority.MEDIUM, factors),
-    ]
-
-
-def _columns_of_means(results: Sequence[Result], students: Sequence[Student]) -> list[_Column]:
-    """Return a column for each main metric. The metric that the suite asks about stays on the screen longest."""
-    asked_about = [student.main_change.metric for student in students if student.main_change]
-    columns = []
-    for name in main_metric_names(results):
-        metrics = [result.metric(name) for result in results]
-        cells = [(_mean(metric), interval_text(metric)) if metric else (ABSENT, "") for metric in metrics]
-        priority = _Priority.LOW if name in asked_about else _Priority.LOWEST
-        columns.append(_Column(title(name), priority, cells, interval_priority=_Priority.FILES_ONLY))
-    return columns
-
-
-def _columns_of_shares(students: Sequence[Student]) -> list[_Column]:
-    """Return a column such as "motion kept" for each share of the base. Here, "motion" is the share's `noun`."""
-    columns = []
-    for noun in dict.fromkeys(chain.from_iterable(student.kept for student in students)):
-        priority = max(_priority_of_share(student, noun) for student in students)
-        cells = [("100 %", ""), *(_share_cell(student, noun) for student in students)]
-        interval_priority = _Priority.HIGH if priority >= _Priority.HIGH else _Priority.LOW
-        columns.append(_Column(f"{noun} kept", priority, cells, interval_priority))
-    return columns
 
 
 def _priority_of_share(student: Student, noun: str) -> _Priority:
@@ -216,16 +194,6 @@ def _share_cell(student: Student, noun: str) -> tuple[str, str]:
     if student.has_false_gain(noun):
         return f"{kept.percent} (no gain)", ""
     return kept.percent, kept.interval(without_width="all alike")
-
-
-def _columns_of_same_seed(students: Sequence[Student]) -> list[_Column]:
-    """Return the columns that the user has asked for with --same-seed, such as the PSNR to the base's samples."""
-    columns = []
-    for head in dict.fromkeys(chain.from_iterable(student.same_seed for student in students)):
-        values = [None, *(student.same_seed.get(head) for student in students)]
-        cells = [(value.text, value.ends) if value else (ABSENT, "") for value in values]
-        columns.append(_Column(head, _Priority.ALWAYS, cells, interval_priority=_Priority.MEDIUM))
-    return columns
 
 
 # Artefacts

@@ -18,7 +18,7 @@ from ...artefacts.faults import BLANK, MISSING
 from ...judging.change_records import CameraRole, Change
 from ...judging.checks import FAILED, PASSED, UNDECIDED, word
 from ...judging.comparison import Comparison
-from ...judging.evidence import Basis, Check, Loss, MissingSamples, UnmeasuredGate
+from ...judging.evidence import Basis, Check, MissingSamples, UnmeasuredGate
 from ...metrics.table import FLOW, PICTURES_ALIKE, SHARPNESS, SUBJECT_MOTION, parse_name
 from .causes import (
     baseline_suffix,
@@ -57,21 +57,20 @@ class Headline:
 
 
 class _News(Enum):
-    """How the suite's answer sounds, which decides between "and", "but" and a semicolon."""
+    """How the suite's answer sounds."""
 
     GOOD, BAD, NEUTRAL = "no large loss", "a large loss", "no figure to trust"
 
 
-def headline_of(comparison: Comparison) -> Headline:
-    cause, scope = cause_of(comparison), _scope(comparison)
-    if comparison.passed:
-        quoted = _quoted_in_pass(comparison)
-        return Headline(PASSED, scope, _passed(quoted, comparison), _doubt_about_pass(quoted, comparison))
-    if cause is None:
-        return Headline(UNDECIDED, scope, "no gate has measured anything")
-    if comparison.verdict == FAILED:
-        return Headline(FAILED, scope, _failed(cause, comparison))
-    return Headline(UNDECIDED, scope, _undecided(cause, comparison))
+#: How a headline joins its two clauses, by the verdict and by the sound of the answer.
+FORMS = {
+    (FAILED, _News.GOOD): "{cause}, although {answer}",
+    (FAILED, _News.BAD): "{cause}, and {answer}",
+    (FAILED, _News.NEUTRAL): "{cause}; {answer}",
+    (UNDECIDED, _News.GOOD): "{answer}, but {cause}",
+    (UNDECIDED, _News.BAD): "{answer}, and {cause}",
+    (UNDECIDED, _News.NEUTRAL): "{cause}; {answer}",
+}
 
 
 def first_line(comparison: Comparison) -> str:
@@ -79,117 +78,32 @@ def first_line(comparison: Comparison) -> str:
     return f"{comparison.suite}: {comparison.student.model} against {comparison.base_label}: {headline_of(comparison)}"
 
 
-def _scope(comparison: Comparison) -> str:
-    """Return the words that limit the verdict to these prompts, or to a round of --until-decided, or usually ""."""
-    if comparison.results.is_over_seeds:
-        return f" on these {len(comparison.results.shared_seeds)} prompts"
-    return f" after {comparison.round}" if comparison.round and comparison.round.until_decided else ""
+def headline_of(comparison: Comparison) -> Headline:
+    results, verdict, cause = comparison.results, comparison.verdict, cause_of(comparison)
+    scope = f" after {comparison.round}" if comparison.round and comparison.round.until_decided else ""
+    if results.is_over_seeds:  # the intervals then say nothing about other prompts
+        scope = f" on these {len(results.shared_seeds)} prompts"
+    if comparison.passed:
+        return _headline_of_pass(comparison, scope)
+    if cause is None:
+        return Headline(UNDECIDED, scope, "no gate has measured anything")
 
-
-def _failed(cause: Check, comparison: Comparison) -> str:
-    failure = _describe(cause, comparison)
-    answer, news = _suite_answer(comparison, cause)
-    conjunction = {_News.BAD: ", and", _News.GOOD: ", although", _News.NEUTRAL: ";"}[news]
-    return f"{failure}{conjunction} {answer}" if answer else failure
-
-
-def _undecided(cause: Check, comparison: Comparison) -> str:
     finding = _describe(cause, comparison)
     answer, news = _suite_answer(comparison, cause)
-    if news is _News.GOOD:
-        finding = f"{answer}, but {finding}"
-    elif news is _News.BAD:
-        finding = f"{answer}, and {finding}"
-    elif answer:
-        finding = f"{finding}; {answer}"
-    return "; ".join(filter(None, [finding, _what_is_lacking(cause, comparison)]))
+    if answer:
+        finding = FORMS[verdict, news].format(cause=finding, answer=answer)
 
-
-def _what_is_lacking(cause: Check, comparison: Comparison) -> str:
-    """Return the end of an undecided headline, such as "10 prompts are too few", or "" if the cause says it all."""
+    # If something was measured and is still undecided, the headline ends with what is lacking.
     is_measured = cause.count or change_of(cause, comparison)
-    if not is_measured or isinstance(cause.count, MissingSamples):
-        return ""
-    # A fault that comes with its own advice is one that more prompts would not decide.
-    if cause.count and cause.blocks_pass and cause.count.fault.advice:
-        return f"look at the {comparison.results.sample_noun}"
-    if comparison.results.is_over_seeds:
-        return f"{comparison.results.seed_count} seeds are too few"
+    if verdict == FAILED or not is_measured or isinstance(cause.count, MissingSamples):
+        return Headline(verdict, scope, finding)
     n = prompt_count(comparison)
-    return f"{counted(n, comparison.units)} {'is not enough' if n == 1 else 'are too few'}"
-
-
-def _passed(quoted: Change | None, comparison: Comparison) -> str:
-    """Return the finding of a pass, which states the `quoted` change: "it keeps 96 % of the motion (92 to 103)"."""
-    if comparison.results.is_unchanged:
-        return UNCHANGED
-    if quoted is None:
-        return ""
-    if not quoted.judged.status:
-        return f"{kept_words(quoted)} (no gate judges this)"
-    kept = share_kept(quoted) if noun_of(quoted) else None
-    return f"{kept_words(quoted)} ({kept.interval()})" if kept else kept_words(quoted)
-
-
-def _doubt_about_pass(quoted: Change | None, comparison: Comparison) -> str:
-    """Return the most important thing that speaks against a student that has passed, or "" if nothing does. Its
-    unreadable files are always named too."""
-    loss = _largest_proven_loss(comparison, quoted)
-    doubts = [
-        SAME_FILES if comparison.same_files and not comparison.results.is_unchanged else "",
-        loss_words(loss) if loss else "",
-        *allowed_failures(comparison),
-        *(check.count.brief for check in risen_artefacts(comparison) if check.count),
-        *comparison.short_caveats,
-    ]
-    main_doubt = next(filter(None, doubts), "")
-    return ", and ".join(filter(None, [_unreadable_files(comparison), main_doubt]))
-
-
-def _unreadable_files(comparison: Comparison) -> str:
-    """Return a clause on the student's unreadable files, if they are too few for the count of missing samples."""
-    rows = comparison.results.student.items
-    files = [row["file"] for row in rows if row["frames"] == "0"]
-    if not files or MISSING in comparison.statuses:
-        return ""
-    return f"{len(files)} of {len(rows)} {comparison.results.sample_noun} cannot be read ({listed(files)})"
-
-
-def _quoted_in_pass(comparison: Comparison) -> Change | None:
-    """Return the change that the headline of a pass states: the suite's answer, or else the first share with a gate.
-
-    More sharpness is no merit, and is not quoted.
-    """
-    if comparison.same_files:
-        return None
-    candidates = [main_change(comparison)]
-    for change in changes_by_topic(comparison).values():
-        is_sharper = change.metric == SHARPNESS and change.judged.change > 0
-        if change.judged.status and share_kept(change) and not is_sharper:
-            candidates.append(change)
-    return next(filter(None, candidates), None)
-
-
-def _largest_proven_loss(comparison: Comparison, quoted: Change | None) -> Change | None:
-    """Return the notable proven loss that uses up most of its gate's margin, unless `quoted` has said it already."""
-    largest, largest_part = None, NOTABLE_PART_OF_MARGIN
-    for metric, gate in comparison.metric_gates.items():
-        if metric not in comparison.compared or gate.margin <= 0:
-            continue
-        for loss in gate.losses:
-            change, part_of_margin = comparison.compared[metric].on_basis(loss.basis), loss.loss / gate.margin
-            is_repeat = quoted and quoted.metric == metric and _covers(quoted, loss)
-            if change.shows_a_loss and part_of_margin > largest_part and not is_repeat:
-                largest, largest_part = change, part_of_margin
-    return largest
-
-
-def _covers(quoted: Change, loss: Loss) -> bool:
-    """Return whether the quoted figure is this loss of the same metric, or admits a loss as large.
-
-    For example, "it keeps 90 % of the motion (85 to 95)" covers a loss of 12 % in the typical prompt.
-    """
-    return quoted.judged.basis is loss.basis or (quoted.shows_a_loss and loss.loss <= max(quoted.losses))
+    lacking = f"{counted(n, comparison.units)} {'is not enough' if n == 1 else 'are too few'}"
+    if cause.count and cause.blocks_pass and cause.count.fault.advice:  # more prompts would not decide such a fault
+        lacking = f"look at the {results.sample_noun}"
+    elif results.is_over_seeds:
+        lacking = f"{results.seed_count} seeds are too few"
+    return Headline(verdict, scope, f"{finding}; {lacking}")
 
 
 def _describe(check: Check, comparison: Comparison) -> str:
@@ -203,56 +117,106 @@ def _describe(check: Check, comparison: Comparison) -> str:
     if estimate is None:
         is_unmeasured = isinstance(check.evidence, UnmeasuredGate)
         return f"its {check_title(check)} cannot be judged" if is_unmeasured else check.text
-    change = estimate.change
-    if change.judged.status == FAILED:
-        return loss_words(change) + (baseline_suffix(check) or _blame_on_camera(change, comparison))
-    if check.status == FAILED:  # a non-inferior gate fails unless the loss is proven to be within the margin
-        return f"{estimate}; {counted(change.n, comparison.units)} cannot prove it non-inferior"
-    return str(estimate)
 
+    # The loss is not proven. A non-inferior gate fails even so, because it asks for proof of the opposite.
+    change, camera = estimate.change, comparison.camera
+    if change.judged.status != FAILED:
+        unproven = f"; {counted(change.n, comparison.units)} cannot prove it non-inferior"
+        return f"{estimate}{unproven if check.status == FAILED else ''}"
 
-def _blame_on_camera(change: Change, comparison: Comparison) -> str:
-    """Return a clause on the camera if a slower camera may explain a loss of optical flow, and "" otherwise."""
-    camera = comparison.camera
-    if change.quantity != FLOW or camera is None or camera.role is CameraRole.NONE:
-        return ""
-    is_proven = camera.role is CameraRole.MAIN_CAUSE and camera.differs and change.judged.basis is Basis.MEAN
-    kept = f"{100 * (1 + camera.change):.0f} %"
-    return f", {'mostly' if is_proven else 'perhaps'} because its camera keeps only {kept} of its motion"
+    # The loss is proven. If it is a loss of optical flow, a slower camera may explain it.
+    if check.since_first or change.quantity != FLOW or camera is None or camera.role is CameraRole.NONE:
+        return loss_words(change) + baseline_suffix(check)
+    is_sure = camera.role is CameraRole.MAIN_CAUSE and camera.differs and change.judged.basis is Basis.MEAN
+    reason = f"its camera keeps only {100 * (1 + camera.change):.0f} % of its motion"
+    return f"{loss_words(change)}, {'mostly' if is_sure else 'perhaps'} because {reason}"
 
 
 def _suite_answer(comparison: Comparison, cause: Check) -> tuple[str, _News]:
     """Return a clause on how much motion or diversity the student keeps, and whether that is good or bad news.
 
     The clause is "" if the `cause` is about the same metric, or if the samples are blank or are the base's own files.
-    If the subjects have lost too much motion, that is the answer, since a moving camera may make up the flow.
     """
     change = main_change(comparison)
     if change is None or comparison.same_files or cause.name in (change.metric, BLANK):
         return "", _News.NEUTRAL
+
+    # Bad news: the estimated loss lies beyond the margin.
     for check in comparison.current_checks:
         estimate = estimate_of(check, comparison) if check.name == change.metric else None
         if estimate and estimate.is_beyond_margin:
             return (loss_words(change) if change.judged.status == FAILED else str(estimate)), _News.BAD
-    if change.quantity == FLOW and (subjects := _slow_subjects(comparison)):
-        return ("", _News.NEUTRAL) if subjects.name == cause.name else (_describe(subjects, comparison), _News.BAD)
+    # A moving camera may make up the flow, so the same holds for a loss in the subjects' motion.
+    for check in comparison.current_checks:
+        gate = check.outcome
+        if change.quantity == FLOW and gate and gate.quantity == SUBJECT_MOTION and gate.is_beyond_margin:
+            return ("" if check.name == cause.name else _describe(check, comparison)), _News.BAD
+
+    # Some figures must not reassure: one that artefacts may have raised, that of thumbnails (PICTURES_ALIKE), which
+    # miss many a collapse, and a bare difference such as "+0.02" whose gate has not passed.
     if may_be_inflated(change, comparison):
         topic = noun_of(change.on_basis(Basis.MEAN)) or "diversity"
         return f"its {topic} cannot be judged, as artefacts may inflate the metric", _News.NEUTRAL
-    # Thumbnails (PICTURES_ALIKE) miss many a collapse, so they must not reassure. Nor may a bare difference, such as
-    # "+0.02", whose gate has not passed.
     if change.metric == PICTURES_ALIKE or (change.judged.status != PASSED and not noun_of(change)):
         return "", _News.NEUTRAL
+
     area = "over the whole frame " if parse_name(cause.name).quantity == SUBJECT_MOTION else ""
     return area + kept_words(change), (_News.GOOD if change.judged.status else _News.NEUTRAL)
 
 
-def _slow_subjects(comparison: Comparison) -> Check | None:
-    """Return the gate on the subjects' motion if its estimate lies beyond the margin."""
-    for check in comparison.current_checks:
-        if check.outcome and check.outcome.quantity == SUBJECT_MOTION and check.outcome.is_beyond_margin:
-            return check
-    return None
+def _headline_of_pass(comparison: Comparison, scope: str) -> Headline:
+    results = comparison.results
+
+    # Quote the suite's answer, or else the first share that a gate has judged. More sharpness is no merit.
+    candidates = [main_change(comparison)]
+    for change in changes_by_topic(comparison).values():
+        is_sharper = change.metric == SHARPNESS and change.judged.change > 0
+        if change.judged.status and share_kept(change) and not is_sharper:
+            candidates.append(change)
+    quoted = None if comparison.same_files else next(filter(None, candidates), None)
+    finding = kept_words(quoted) if quoted else ""
+    if results.is_unchanged:
+        finding = UNCHANGED
+    elif quoted and not quoted.judged.status:
+        finding += " (no gate judges this)"
+    elif quoted and noun_of(quoted) and (kept := share_kept(quoted)):
+        finding += f" ({kept.interval()})"
+
+    # After "but" comes the first of these doubts.
+    loss = _largest_proven_loss(comparison, quoted)
+    doubts = [
+        SAME_FILES if comparison.same_files and not results.is_unchanged else "",
+        loss_words(loss) if loss else "",
+        *allowed_failures(comparison),
+        *(check.count.brief for check in risen_artefacts(comparison) if check.count),
+        *comparison.short_caveats,
+    ]
+    shown = [doubt for doubt in doubts if doubt][:1]
+
+    # Unreadable files are always named, even if they are too few for the count of missing samples.
+    rows = results.student.items
+    unreadable = [row["file"] for row in rows if row["frames"] == "0"]
+    if unreadable and MISSING not in comparison.statuses:
+        shown.insert(0, f"{len(unreadable)} of {len(rows)} {results.sample_noun} cannot be read ({listed(unreadable)})")
+    return Headline(PASSED, scope, finding, ", and ".join(shown))
+
+
+def _largest_proven_loss(comparison: Comparison, quoted: Change | None) -> Change | None:
+    """Return the notable proven loss that uses up most of its gate's margin, unless `quoted` has said it already."""
+    largest, largest_part = None, NOTABLE_PART_OF_MARGIN
+    for metric, gate in comparison.metric_gates.items():
+        if metric not in comparison.compared or gate.margin <= 0:
+            continue
+        for loss in gate.losses:
+            # "It keeps 90 % of the motion (85 to 95)" has also admitted a loss of 12 % in the typical prompt.
+            if quoted and quoted.metric == metric:
+                is_admitted = quoted.shows_a_loss and loss.loss <= max(quoted.losses)
+                if quoted.judged.basis is loss.basis or is_admitted:
+                    continue
+            change, part_of_margin = comparison.compared[metric].on_basis(loss.basis), loss.loss / gate.margin
+            if change.shows_a_loss and part_of_margin > largest_part:
+                largest, largest_part = change, part_of_margin
+    return largest
 
 
 def allowed_failures(comparison: Comparison) -> list[str]:

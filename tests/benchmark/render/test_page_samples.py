@@ -13,7 +13,7 @@ from pdmd import compare
 from pdmd.benchmark.artefacts.faults import DRIFTING, FAULTS, TITLES
 from pdmd.benchmark.commands.report import report_on
 from pdmd.benchmark.render.formats.embedded_media import playable
-from pdmd.benchmark.render.page import prompts, scenes, tiles
+from pdmd.benchmark.render.page import opening, prompts, tiles
 from pdmd.benchmark.render.page.prompt_table import prompt_table
 from pdmd.benchmark.render.page.report_page import page
 from pdmd.benchmark.render.page.tiles import TileMaker
@@ -219,7 +219,7 @@ def test_what_no_browser_plays_is_converted(saved) -> None:
 
 def test_a_heavy_image_is_whole_only_in_the_opening(saved) -> None:
     write_png(saved.home / "a.png", np.random.default_rng(0).integers(0, 256, (600, 900, 3), np.uint8))
-    in_row, in_opening = tile_of(saved, "a.png", 1), tile_of(saved, "a.png", 1, scenes.OPENING_BYTES)
+    in_row, in_opening = tile_of(saved, "a.png", 1), tile_of(saved, "a.png", 1, opening.OPENING_BYTES)
     assert (in_row.embedded[:15], in_row.is_preview, in_row.link) == ("data:image/jpeg", True, "a.png")
     assert base64.b64decode(in_opening.embedded.partition(",")[2]) == (saved.home / "a.png").read_bytes()
 
