@@ -67,6 +67,8 @@ class Browser:
                 continue
             self.rest, answer = rest, json.loads(message)
             if answer.get("id") == number:
+                if "navigated" in answer.get("error", {}).get("message", ""):  # the page left before it could answer
+                    return {"result": {}}
                 assert "error" not in answer, answer
                 return answer["result"]
 

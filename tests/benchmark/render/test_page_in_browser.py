@@ -147,8 +147,8 @@ def test_the_text_filter_finds_words_of_the_prompt_that_its_id_lacks(browser, tm
 
 def test_clips_that_do_not_fit_into_the_page_play_from_their_files(project, browser) -> None:
     reader = browser(project / "report/report.html", 1280)
-    prompt = reader.see(SHOWN_IDS)[8]
-    click(reader, ".prompt-row:nth-child(9) button")
+    prompt = reader.see(SHOWN_IDS)[7]  # it is among neither student's worst
+    click(reader, ".prompt-row:nth-child(8) button")
     wait_until_it_plays(reader, ".opened")
     clips = reader.see("[...document.querySelectorAll('.opened video')].map(clip => [clip.embedded, clip.currentSrc])")
     assert clips == [["", (project / model / f"{prompt}-0.mp4").as_uri()] for model in ("base", "slow", "sound")]
