@@ -11,7 +11,6 @@ from dataclasses import replace
 import numpy as np
 
 from ...metrics.table import SHARPNESS
-from ...results.judging import is_custom
 from ...results.saved import SavedResult
 from ...results.schema import Metric
 from ...results.values import prompt_means, values
@@ -29,7 +28,7 @@ def with_geometric_sharpness(saved: SavedResult) -> list[Metric]:
     """
     result = saved.result
     stored = result.metric(SHARPNESS)
-    if stored is None or is_custom(result, SHARPNESS) or not result.has_prompts:
+    if stored is None or result.record(SHARPNESS).is_custom or not result.has_prompts:
         return list(result.metrics)
     sharpness = values(saved, SHARPNESS)
     by_prompt = sharpness.averaged
