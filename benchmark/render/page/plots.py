@@ -73,18 +73,15 @@ def decay_plot(comparison: Comparison, base_label: str, student_label: str) -> D
         return None
 
     worst = int(decay.excess.argmax())  # the index of the student's clip that decays most
-    sides = [
-        (base_label, student_samples.partners),  # the base's clip for each of the student's clips
-        (student_label, student_samples.rows),
-    ]
     curves = {}
-    for label, clips in sides:
-        length, time_unit = duration_of(clips[worst])  # the two models' clips may differ in length
+    for label, clips in (base_label, student_samples.partners), (student_label, student_samples.rows):
+        length, _ = duration_of(clips[worst])  # the two models' clips may differ in length
         clip_curves = [decay.kind.curve(clip) for clip in clips]
         median = np.median([curve for curve in clip_curves if curve is not None], axis=0)
         curves[label] = (length * TIMES).tolist(), median.tolist()  # TIMES are shares of a clip's length
+
     # The y axis reaches at least twice the allowed decay, and a vertical line marks where the decay typically sets in.
-    # `length` and `time_unit` come from the loop's last pass, so they are those of the student's worst clip.
+    length, time_unit = duration_of(student_samples.rows[worst])
     plot = time_plot(curves, 2 * decay.kind.limit, mark=decay.onset * length)
     about_mark = "The dashed line marks when the decay typically becomes too large."
     return DecayPlot(plot, f"{decay.kind.unit} in the median clip, by {time_unit}. {about_mark}")

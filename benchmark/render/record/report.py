@@ -121,11 +121,30 @@ def _report(models: Sequence[Model]) -> Report:
     ranked, ranking = ranking_of(featured)
     table, screen_tables = tables_of(models, students)
     next_step, link = _next_step(ranked)
+
+    # The headline, and the lines below it.
+    suite, answers, remarks = base.saved.result.suite, [], []
+    if not featured:
+        headline = f"{suite}: {base.label}: {summary(base.saved.result)}"
+    elif len(featured) == 1:
+        headline = f"{suite}: {featured[0].label} against {base.label}: {featured[0].answer}"
+        remarks = list(featured[0].remarks)
+    else:
+        has_no_pass = all(student.status in (FAILED, UNDECIDED) for student in featured)
+        none_passed = ", and none has passed" if has_no_pass else ""
+        headline = f"{suite}: {len(featured)} models against {base.label}{none_passed}. {ranking}".rstrip()
+        answers = [Statement(student.label, student.status, student.headline) for student in ranked]
+        by_student = {}
+        for student in ranked:
+            by_student[student.label] = reservations(student.comparison) + further_findings(student.comparison)
+        remarks = _each_once(by_student)
+    answers += [Statement(name="", status="", text=remark) for remark in remarks]
+
     return Report(
         models=models,
         students=students,
-        headline=_headline(base, featured, ranking),
-        answers=_answers(ranked),
+        headline=headline,
+        answers=answers,
         table=table,
         screen_tables=screen_tables,
         legend=_legend(featured),
@@ -138,27 +157,6 @@ def _report(models: Sequence[Model]) -> Report:
         ranking=ranking,
         paper_note=note_on_lacking_metrics(base.saved.result),
     )
-
-
-def _headline(base: Model, students: Sequence[Student], ranking: str) -> str:
-    suite = base.saved.result.suite
-    if not students:
-        return f"{suite}: {base.label}: {summary(base.saved.result)}"
-    if len(students) == 1:
-        return f"{suite}: {students[0].label} against {base.label}: {students[0].answer}"
-    has_no_pass = all(student.status in (FAILED, UNDECIDED) for student in students)
-    none_passed = ", and none has passed" if has_no_pass else ""
-    return f"{suite}: {len(students)} models against {base.label}{none_passed}. {ranking}".rstrip()
-
-
-def _answers(students: Sequence[Student]) -> list[Statement]:
-    if len(students) == 1:
-        return [Statement(name="", status="", text=remark) for remark in students[0].remarks]
-    headlines = [Statement(student.label, student.status, student.headline) for student in students]
-    remarks = {}
-    for student in students:
-        remarks[student.label] = reservations(student.comparison) + further_findings(student.comparison)
-    return headlines + [Statement(name="", status="", text=line) for line in _each_once(remarks)]
 
 
 def _each_once(lines_by_label: Mapping[str, Sequence[str]]) -> list[str]:

@@ -6,7 +6,7 @@ ordered by their loss in the metric that answers the suite's question.
 """
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from itertools import chain, compress
 
 from ...artefacts.faults import TOTAL_FAILURES, find_artefacts
@@ -47,22 +47,26 @@ def worst_first(student: Student) -> WorstFirst:
     comparison = student.comparison
     if not comparison.has_prompts:
         return WorstFirst(student, list(student.saved.by_prompt))
+
+    # A metric orders all prompts: the cause if that is a metric, or else the suite's main metric, or else the first.
     cause = _visible_cause(student)
-    fallback = student.main_change or next(iter(comparison.changes), None)
-    change = cause if isinstance(cause, Change) else fallback
-    order = WorstFirst(student, [])
+    change = cause if isinstance(cause, Change) else student.main_change or next(iter(comparison.changes), None)
+    ids, metric, reason = [], "", ""
     if change:
-        ids = [prompt.id for prompt in by_loss(change, comparison)]
+        ids, metric = [prompt.id for prompt in by_loss(change, comparison)], change.metric
         reason = f"greatest {'loss' if change.direction == 'higher' else 'rise'} of {loss_title(change)}"
-        order = WorstFirst(student, ids, change.metric, reason, shows_cause=cause is not None)
-    if isinstance(cause, Count):  # an artefact, whose prompts move to the front
-        files = _affected_files(cause, comparison)
+
+    # If the cause is an artefact, its prompts move to the front.
+    artefact, files = "", []
+    if isinstance(cause, Count):
+        artefact, files = cause.name, _affected_files(cause, comparison)
         id_by_file = {row["file"]: row["id"] for row in comparison.results.student.items}
-        ids = [*(id_by_file[file] for file in files if file in id_by_file), *cause.prompts, *order.ids]
+        ids = [id_by_file[file] for file in files if file in id_by_file] + [*cause.prompts, *ids]
         reason = f"{cause.noun} that {cause.description}"
-        order = replace(order, ids=ids, reason=reason, shows_cause=True, artefact=cause.name, files=files)
-    ids_in_base = [student.base_ids.get(prompt_id, prompt_id) for prompt_id in order.ids]
-    return replace(order, ids=list(dict.fromkeys([*ids_in_base, *student.saved.by_prompt])))
+
+    ids_in_base = [student.base_ids.get(prompt_id, prompt_id) for prompt_id in ids]
+    each_once = list(dict.fromkeys([*ids_in_base, *student.saved.by_prompt]))
+    return WorstFirst(student, each_once, metric, reason, shows_cause=cause is not None, artefact=artefact, files=files)
 
 
 def worst_first_alone(model: Model) -> WorstFirst:

@@ -1,7 +1,11 @@
-"""Orders the prompts by their loss in one metric, in the way in which the headline states that loss.
+"""Orders the prompts by their loss in one metric, so that the worst prompts are those that have caused the verdict.
 
-A prompt's stored loss is the logarithm of a ratio for metrics such as optical flow and sharpness. But a gate may fail
-on another basis: on the mean flow, or on the sharpness at equal contrast. The losses are then converted to that basis.
+A prompt's stored loss is log(base / student) for optical flow and sharpness. But each of their gates also judges a
+second figure, or "basis". If that figure has not passed, the losses are converted:
+
+    basis              a prompt's loss
+    MEAN               base - student, since the mean flow depends on the fast clips, and not on ratios
+    AT_EQUAL_CONTRAST  the loss of sharpness that remains if the student has the base's contrast
 """
 
 import math
@@ -18,22 +22,26 @@ from .shares import as_quoted, main_change
 
 def by_loss(change: Change, comparison: Comparison) -> list[PromptChange]:
     """Return a metric's prompts from the greatest loss to the greatest gain, with the loss on its `loss_basis`."""
-    prompts = list(change.prompts)
-    main = main_change(comparison)
-    if main and main.metric != change.metric:  # the suite's metric breaks ties, since the last sort is stable
-        rank = {prompt.id: number for number, prompt in enumerate(by_loss(main, comparison))}
-        prompts.sort(key=lambda prompt: rank.get(prompt.id, len(rank)))
-    basis = loss_basis(change)
-    if basis is Basis.MEAN:  # the mean flow depends on absolute losses, not on ratios
+    prompts, basis = list(change.prompts), loss_basis(change)
+    if basis is Basis.MEAN:  # a loss of 0 stays, because both clips then move too slowly for anybody to see
         prompts = [replace(prompt, loss=prompt.base - prompt.student) if prompt.loss else prompt for prompt in prompts]
     elif basis is Basis.AT_EQUAL_CONTRAST:
         gains = contrast_gain(comparison.results, [prompt.id for prompt in prompts])  # student's over base's
         assert gains is not None  # the gate has used them
-        # Sharpness grows with the square of the contrast, and a loss is the logarithm of a ratio.
+        # Sharpness grows with the square of the contrast.
         pairs = zip(prompts, gains, strict=True)
         prompts = [replace(prompt, loss=prompt.loss + 2 * math.log(gain)) for prompt, gain in pairs]
-    # The loss of a frozen clip is capped. Of several frozen clips, the one that has lost the most motion comes first.
-    return sorted(prompts, key=lambda prompt: (-round(prompt.loss, 9), -abs(prompt.base - prompt.student)))
+
+    # Equal losses are common, as among frozen clips or in a yes-or-no metric. The larger difference then comes first,
+    # and after that the prompt that has lost more in the metric that the suite asks about.
+    main = main_change(comparison)
+    by_main_metric = by_loss(main, comparison) if main and main.metric != change.metric else []
+    rank = {prompt.id: number for number, prompt in enumerate(by_main_metric)}
+
+    def worst_first(prompt: PromptChange) -> tuple[float, float, int]:
+        return -round(prompt.loss, 9), -abs(prompt.base - prompt.student), rank.get(prompt.id, len(rank))
+
+    return sorted(prompts, key=worst_first)
 
 
 def loss_basis(change: Change) -> Basis:

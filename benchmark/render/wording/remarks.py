@@ -32,33 +32,48 @@ LARGE_CHANGE = 1.2  # contrast, colour or brightness gets a remark if it rises o
 
 
 def remarks_of(comparison: Comparison) -> list[str]:
-    return [*_further_reasons(comparison), *reservations(comparison), *_changes_of_tone(comparison)]
-
-
-def _further_reasons(comparison: Comparison) -> list[str]:
-    """Return lines on the other failures, or on the other likely losses of an undecided student."""
+    """Return all remarks on a student: further reasons for its verdict, its `reservations`, and changes of tone."""
     cause, main = cause_of(comparison), main_change(comparison)
-    checks = ranked_failures(comparison) if comparison.verdict == FAILED else blocking_checks(comparison)
-    counts = [check for check in checks if check.count][:MAX_COUNT_REMARKS]
+
+    # The first few counts that keep the student from passing get a line each, with examples.
+    reasons = ranked_failures(comparison) if comparison.verdict == FAILED else blocking_checks(comparison)
+    counts = [check for check in reasons if check.count][:MAX_COUNT_REMARKS]
     lines = [_with_examples(check, is_in_headline=check is cause) for check in counts]
+
+    # All other failures share one line. An undecided student gets a line for each estimate beyond its margin, except
+    # for the two that the headline has: the cause, and the suite's main metric.
     if comparison.verdict == FAILED:
-        others = [check_title(check) for check in checks if check is not cause and check not in counts]
-        return [f"it also fails on {with_and(others)}", *lines] if others else lines
-    for estimate in ranked_estimates(comparison):
-        # The headline has the estimate of the suite's main metric already.
-        answers_suite = main is not None and estimate.check.name == main.metric and not estimate.check.since_first
-        if estimate.is_beyond_margin and estimate.check is not cause and not answers_suite:
-            lines.append(str(estimate))
-    return lines
+        if others := [check_title(check) for check in reasons if check is not cause and check not in counts]:
+            lines.insert(0, f"it also fails on {with_and(others)}")
+    else:
+        for estimate in ranked_estimates(comparison):
+            is_main = main is not None and estimate.check.name == main.metric and not estimate.check.since_first
+            if estimate.is_beyond_margin and estimate.check is not cause and not is_main:
+                lines.append(str(estimate))
+
+    lines += reservations(comparison)
+
+    # The proven and large changes of tone share the last line, such as "it has 32 % more colour".
+    tones = []
+    for tone in comparison.tone:
+        is_proven = tone.interval is not None and (tone.interval.low > 0 or tone.interval.high < 0)
+        if is_proven and not 1 / LARGE_CHANGE < 1 + tone.change < LARGE_CHANGE:
+            size = amount(abs(tone.change), Ratio.name)
+            tones.append(f"{size} {'more' if tone.change > 0 else 'less'} {tone.aspect}")
+    return [*lines, f"it has {with_and(tones)}"] if tones else lines
 
 
 def reservations(comparison: Comparison) -> list[str]:
-    """Return the remarks that neither the verdict nor a table shows: risen artefacts, and what was not judged."""
-    cause, doubt = cause_of(comparison), headline_of(comparison).doubt
+    """Return the remarks that neither the verdict nor a table shows. A report of several students has only these."""
+    cause, doubt = cause_of(comparison), headline_of(comparison).doubt  # the `doubt` follows the "but" of a pass
+
+    # Artefacts that have become more frequent, but do not block the pass.
     lines = []
     for check in risen_artefacts(comparison):
-        is_doubt = check.count is not None and check.count.brief == doubt  # it follows the headline's "but"
+        is_doubt = check.count is not None and check.count.brief == doubt
         lines.append(_with_examples(check, is_in_headline=check is cause or is_doubt))
+
+    # What blocks the pass and has no row in the table.
     for check in blocking_checks(comparison):
         if isinstance(check.evidence, UnmeasuredGate):
             lines.append(f"{check_title(check)} cannot be judged: {check.text}")
@@ -68,18 +83,15 @@ def reservations(comparison: Comparison) -> list[str]:
             # The line "What to do" of an undecided student has the advice for the first such check already.
             is_next_step = comparison.verdict == UNDECIDED and check is comparison.not_judged[0]
             lines.append(check.text if is_next_step else f"{check.text}; {check.evidence.advice}")
+
+    # What the verdict does not cover.
     if comparison.same_files and not comparison.passed:
         lines.append(UNCHANGED if comparison.results.is_unchanged else SAME_FILES)
     lines += [line for line in allowed_failures(comparison) if line != doubt]
-    return [*lines, *_lost_diversity(comparison), *comparison.caveats]
-
-
-def _lost_diversity(comparison: Comparison) -> list[str]:
-    """Return a line if the student's seeds are proven to be more alike than the base's, and no gate judges that."""
-    change = comparison.compared.get("seeds_alike")
-    if change is None or change.judged.status or not change.shows_a_loss or comparison.suite == DIVERSITY.name:
-        return []
-    return [f"its seeds give more similar samples than the base's; --suite {DIVERSITY.name} judges that"]
+    alike = comparison.compared.get("seeds_alike")  # a change has a status only if a gate has judged it
+    if alike and alike.shows_a_loss and not alike.judged.status and comparison.suite != DIVERSITY.name:
+        lines.append(f"its seeds give more similar samples than the base's; --suite {DIVERSITY.name} judges that")
+    return [*lines, *comparison.caveats]
 
 
 def _with_examples(check: Check, is_in_headline: bool) -> str:
@@ -94,14 +106,3 @@ def _with_examples(check: Check, is_in_headline: bool) -> str:
     if is_in_headline:
         return f"{check.title}: {examples}"
     return f"{'also failed: ' if check.status == FAILED else ''}{check.count.brief}{baseline_suffix(check)}: {examples}"
-
-
-def _changes_of_tone(comparison: Comparison) -> list[str]:
-    """Return a line on the proven and large changes of tone, such as "it has 32 % more colour", or []."""
-    changes = []
-    for tone in comparison.tone:
-        is_proven = tone.interval is not None and (tone.interval.low > 0 or tone.interval.high < 0)
-        if is_proven and not 1 / LARGE_CHANGE < 1 + tone.change < LARGE_CHANGE:
-            size = amount(abs(tone.change), Ratio.name)
-            changes.append(f"{size} {'more' if tone.change > 0 else 'less'} {tone.aspect}")
-    return [f"it has {with_and(changes)}"] if changes else []

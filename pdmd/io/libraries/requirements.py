@@ -39,7 +39,7 @@ FLOORS = {
     "matplotlib": "3.10.5",
     "tensorboard": "2.18",
     "jinja2": "3.1",
-    "markdown-it-py": "3.0",
+    "markdown-it-py": "2.2",  # what rich asks for
     "pyyaml": "6.0.3",
     "filelock": "3.30",  # the first with lock_descriptor
     "urllib3": "2.5",
@@ -69,7 +69,9 @@ class Feature:
 TORCH = ("torch", "safetensors")
 #: The key is the class of a pipeline, the name of a metric's network, or a name that the feature's own code uses.
 FEATURES = {
-    "compare": Feature("comparing", ("av", "filelock", "jinja2", "numpy", OPENCV, "pillow", "rich", "scipy", "typer")),
+    "compare": Feature(
+        "comparing", ("av", "filelock", "jinja2", "markdown-it-py", "numpy", OPENCV, "pillow", "rich", "scipy", "typer")
+    ),
     "models": Feature("training or sampling", TORCH),
     "diffusers": Feature(
         "a diffusers model",
