@@ -117,7 +117,9 @@ def without_logged_warnings() -> Iterator[None]:
 def out_of_memory(error: BaseException) -> bool:
     """Return whether an error says that Python or torch has no memory left, on the CPU or on a GPU."""
     if isinstance(error, RuntimeError):
-        return any(words in repr(error) for words in ("allocate", "ALLOC_FAILED", "out of memory", "OutOfMemoryError"))
+        return any(
+            words in repr(error) for words in (" allocate ", "ALLOC_FAILED", "out of memory", "OutOfMemoryError")
+        )
     return isinstance(error, MemoryError) or (isinstance(error, OSError) and error.errno == errno.ENOMEM)
 
 

@@ -50,7 +50,9 @@ def difference_from_diffusers(folder: Path) -> int:
     settings = json.loads((folder / "pdmd.json").read_text())
     pipeline = diffusers.DiffusionPipeline.from_pretrained(folder)
     pipeline.set_progress_bar_config(disable=True)
-    names = {"height": "height", "width": "width", "steps": "num_inference_steps"}
+    if isinstance(pipeline, diffusers.AllegroPipeline):  # as in its example
+        pipeline.vae.enable_tiling()
+    names = {"height": "height", "width": "width", "steps": "num_inference_steps", "negative_prompt": "negative_prompt"}
     names["frames"] = length_argument(type(pipeline))
     arguments = {names[key]: value for key, value in settings.items() if key in names} | settings.get("call", {})
     model = load_model(folder)

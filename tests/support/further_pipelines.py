@@ -4,6 +4,7 @@
 """
 
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any
 
 import diffusers
@@ -31,6 +32,11 @@ def qwen3_vl(kind: Any, layers: int = 3) -> Any:
     vision |= {"num_position_embeddings": 4, "deepstack_visual_indexes": []}
     marks = {"vision_start_token_id": 3, "vision_end_token_id": 4, "image_token_id": 5, "video_token_id": 6}
     return kind(transformers.Qwen3VLConfig(text_config=language, vision_config=vision, **marks))
+
+
+def qwen2_processor() -> Any:
+    for_pictures, for_clips = transformers.Qwen2VLImageProcessor(), transformers.Qwen2VLVideoProcessor()
+    return transformers.Qwen2VLProcessor(for_pictures, tiny.tokenizer(), for_clips)
 
 
 def qwen3_processor() -> Any:
@@ -69,10 +75,8 @@ def longcat_image() -> Built:
     sizes = LIKE_FLUX | {"in_channels": 64}  # the pipeline always draws latents of 16 channels
     net = diffusers.LongCatImageTransformer2DModel(**sizes, pooled_projection_dim=WIDTH, axes_dims_rope=ROPE_AXES)
     encoder = transformers.Qwen2_5_VLForConditionalGeneration(tiny.qwen_vl_config())
-    for_pixels = transformers.Qwen2VLImageProcessor(), transformers.Qwen2VLVideoProcessor()
-    processor = transformers.Qwen2VLProcessor(for_pixels[0], tiny.tokenizer(), for_pixels[1])
     vae = tiny.image_autoencoder(latent_channels=16, shift_factor=0.1)
-    parts = tiny.dynamic_flow(), vae, encoder, tiny.tokenizer(), processor, net
+    parts = tiny.dynamic_flow(), vae, encoder, tiny.tokenizer(), qwen2_processor(), net
     return diffusers.LongCatImagePipeline(*parts), IMAGE | {"call": {"enable_prompt_rewrite": False}}
 
 
@@ -231,6 +235,197 @@ def latent_consistency() -> Built:
     return diffusers.LatentConsistencyModelPipeline(*parts, requires_safety_checker=False), IMAGE
 
 
+def bria_fibo() -> Built:
+    """Each block of its transformer reads another layer of its encoder."""
+    net = diffusers.BriaFiboTransformer2DModel(
+        **LIKE_FLUX | {"in_channels": 4, "joint_attention_dim": 2 * WIDTH}, text_encoder_dim=WIDTH,
+        axes_dims_rope=ROPE_AXES,
+    )  # fmt: skip
+    encoder = tiny.language_model(transformers.SmolLM3ForCausalLM)
+    encoder.resize_token_embeddings(128001, mean_resizing=False)  # an empty prompt is the token 128000
+    parts = net, tiny.dynamic_flow(), tiny.wan_autoencoder(levels=5), encoder, tiny.tokenizer()
+    return diffusers.BriaFiboPipeline(*parts), SHORT_IMAGE
+
+
+def bria_fibo2() -> Built:
+    net = diffusers.BriaFibo2Transformer2DModel(
+        in_channels=4, dim=32, n_layers=2, n_refiner_layers=1, n_heads=2, cap_feat_dim=3 * WIDTH,
+        injection_layer_ids=(1,), perceiver_num_layers=1, min_num_gist_tokens=4, max_num_gist_tokens=8, gist_step=4,
+        gist_min_text_len=4, gist_max_text_len=16, axes_dims=ROPE_AXES, axes_lens=(16, 16, 16),
+    )  # fmt: skip
+    encoder = qwen3_vl(transformers.Qwen3VLForConditionalGeneration, layers=36)
+    parts = net, tiny.shifted_flow(), flux2_autoencoder(), encoder, qwen3_processor()
+    return diffusers.BriaFibo2Pipeline(*parts), IMAGE
+
+
+def dreamlite() -> Built:
+    skip_unless_installed("DreamLitePipeline")
+    net = diffusers.DreamLiteUNetModel(
+        sample_size=8, down_block_types=("DreamLiteCrossAttnNoSelfAttnDownBlock2D", "DreamLiteCrossAttnDownBlock2D"),
+        up_block_types=("DreamLiteCrossAttnUpBlock2D", "DreamLiteUpBlock2D"), block_out_channels=(32, 64),
+        cross_attention_dim=WIDTH, attention_head_dim=8, layers_per_block=1, norm_num_groups=8,
+    )  # fmt: skip
+    vae = diffusers.AutoencoderTiny(encoder_block_out_channels=(4,) * 4, decoder_block_out_channels=(4,) * 4)
+    encoder = qwen3_vl(transformers.Qwen3VLForConditionalGeneration)
+    parts = encoder, tiny.tokenizer(), qwen3_processor(), vae, net, tiny.dynamic_flow()
+    return diffusers.DreamLitePipeline(*parts), SHORT_IMAGE
+
+
+def dreamlite_mobile() -> Built:
+    plain, settings = dreamlite()
+    return diffusers.DreamLiteMobilePipeline(**plain.components), settings
+
+
+def flux2_dev() -> Built:
+    net = diffusers.Flux2Transformer2DModel(
+        **LIKE_FLUX | {"joint_attention_dim": 3 * WIDTH}, timestep_guidance_channels=16, axes_dims_rope=(4, 4, 4, 4)
+    )
+    language = tiny.encoder_sizes(3) | tiny.TOKEN_IDS | {"model_type": "mistral", "num_key_value_heads": 2}
+    vision = tiny.encoder_sizes(1) | {"model_type": "pixtral", "image_size": 30, "patch_size": 6}
+    config = transformers.Mistral3Config(text_config=language, vision_config=vision, image_token_index=5)
+    tokenizer = tiny.tokenizer()
+    tokenizer.chat_template = "{{ messages[-1].content[0].text }}"
+    processor = transformers.PixtralProcessor(
+        transformers.PixtralImageProcessor(), tokenizer, chat_template=tokenizer.chat_template
+    )
+    encoder = transformers.Mistral3ForConditionalGeneration(config)
+    pipeline = diffusers.Flux2Pipeline(tiny.dynamic_flow(), flux2_autoencoder(), encoder, processor, net)
+    return pipeline, IMAGE | {"call": SHORT_PROMPTS | {"text_encoder_out_layers": [1, 2, 3]}}
+
+
+def glm_image() -> Built:
+    """A language model draws tokens for each sample, which guide its transformer."""
+    language = tiny.encoder_sizes(1) | tiny.TOKEN_IDS | {"vocab_size": 32, "vision_vocab_size": 16}
+    language |= {"num_key_value_heads": 2, "rope_parameters": {"rope_type": "default", "mrope_section": [2, 1, 1]}}
+    vision = {"depth": 1, "hidden_size": WIDTH, "num_heads": 2, "image_size": 32, "intermediate_size": 8}
+    codebook = {"embed_dim": WIDTH, "num_embeddings": 16, "latent_channels": WIDTH}
+    marks = {"image_start_token_id": 3, "image_end_token_id": 4, "image_token_id": 5}
+    config = transformers.GlmImageConfig(text_config=language, vision_config=vision, vq_config=codebook, **marks)
+    writer = transformers.GlmImageForConditionalGeneration(config)
+    writer.generation_config.eos_token_id = None  # with random weights, it would stop too early
+    names = {"image_token": "<|image_pad|>", "grid_bos_token": "<sop>", "grid_eos_token": "<eop>"}
+    tokenizer = transformers.PreTrainedTokenizerFast(
+        tokenizer_object=tiny.tokenizer().backend_tokenizer, bos_token="<|vision_start|>", pad_token="<pad>",
+        extra_special_tokens=names,
+    )  # fmt: skip
+    template = "{{ messages[0].content[0].text }}"
+    processor = transformers.GlmImageProcessor(transformers.GlmImageImageProcessor(), tokenizer, template)
+    sizes = {name: size for name, size in COGVIEW.items() if name != "sample_size"}
+    net = diffusers.GlmImageTransformer2DModel(**sizes, prior_vq_quantizer_codebook_size=16)
+    vae = tiny.image_autoencoder(latents_mean=[0.1] * 4, latents_std=[2.0] * 4)
+    parts = tiny.tokenizer(), processor, tiny.t5(), writer, vae, net, tiny.dynamic_flow()
+    return diffusers.GlmImagePipeline(*parts), SHORT_IMAGE | {"width": 32}
+
+
+def hunyuan_dit() -> Built:
+    net = diffusers.HunyuanDiT2DModel(
+        **TWO_HEADS, sample_size=4, num_layers=2, patch_size=2, in_channels=4, hidden_size=32,
+        cross_attention_dim=WIDTH, cross_attention_dim_t5=WIDTH, pooled_projection_dim=WIDTH,
+    )  # fmt: skip
+    encoder = transformers.BertModel(transformers.BertConfig(**tiny.encoder_sizes(), **tiny.TOKEN_IDS))
+    scheduler = diffusers.DDPMScheduler(**tiny.SD_BETAS, prediction_type="v_prediction", clip_sample=False)
+    parts = tiny.image_autoencoder(), encoder, tiny.tokenizer(77), net, scheduler, None, None, False
+    pipeline = diffusers.HunyuanDiTPipeline(*parts, tiny.t5(), tiny.tokenizer(256))
+    return pipeline, IMAGE | {"call": {"use_resolution_binning": False}}
+
+
+def hunyuan_image(is_distilled: bool = False) -> Built:
+    """Unless it is guidance-distilled, it has two guiders, of which one is for prompts with quoted text."""
+    skip_unless_installed("HunyuanImagePipeline")
+    net = diffusers.HunyuanImageTransformer2DModel(
+        **TWO_HEADS, in_channels=4, out_channels=4, num_layers=1, num_single_layers=1, num_refiner_layers=1,
+        text_embed_dim=WIDTH, text_embed_2_dim=WIDTH, rope_axes_dim=(8, 8), guidance_embeds=is_distilled,
+    )  # fmt: skip
+    vae = diffusers.AutoencoderKLHunyuanImage(3, 3, 4, (32,) * 4, 1, 8, sample_size=128, scaling_factor=0.5)
+    encoder = transformers.Qwen2_5_VLForConditionalGeneration(tiny.qwen_vl_config())
+    parts = tiny.shifted_flow(), vae, encoder, tiny.tokenizer(), tiny.t5(), tiny.tokenizer(), net
+    if is_distilled:
+        return diffusers.HunyuanImagePipeline(*parts), IMAGE | {
+            "guidance": 1,
+            "call": {"distilled_guidance_scale": 3.25},
+        }
+    guiders = [diffusers.AdaptiveProjectedMixGuidance(adaptive_projected_guidance_start_step=n) for n in (2, 3)]
+    return diffusers.HunyuanImagePipeline(*parts, *guiders), IMAGE
+
+
+def hunyuan_image_distilled() -> Built:
+    return hunyuan_image(is_distilled=True)
+
+
+def kandinsky5_parts(vae: Any) -> tuple[Any, ...]:
+    net = diffusers.Kandinsky5Transformer3DModel(
+        in_visual_dim=4, out_visual_dim=4, in_text_dim=WIDTH, in_text_dim2=WIDTH, time_dim=16, model_dim=32, ff_dim=32,
+        num_text_blocks=1, num_visual_blocks=1, axes_dims=ROPE_AXES,
+    )  # fmt: skip
+    encoder = transformers.Qwen2_5_VLForConditionalGeneration(tiny.qwen_vl_config())
+    return net, vae, encoder, qwen2_processor(), tiny.clip_text(), tiny.tokenizer(), tiny.shifted_flow()
+
+
+def kandinsky5_image() -> Built:
+    """Its pipeline takes only a few sizes, of which the smallest has about a million pixels."""
+    pipeline = diffusers.Kandinsky5T2IPipeline(*kandinsky5_parts(tiny.flux_autoencoder()))
+    return pipeline, {"height": 640, "width": 1408, "steps": 2}
+
+
+def kolors() -> Built:
+    """Its encoder and its tokenizer are classes of diffusers."""
+    from diffusers.pipelines.kolors.text_encoder import ChatGLMConfig
+    from sentencepiece import SentencePieceTrainer
+
+    net = tiny.unet(
+        addition_embed_type="text_time", addition_time_embed_dim=4, projection_class_embeddings_input_dim=6 * 4 + WIDTH
+    )
+    config = ChatGLMConfig(2, 64, WIDTH, 24, kv_channels=8, num_attention_heads=2, original_rope=True, use_cache=False)
+    encoder = diffusers.pipelines.kolors.ChatGLMModel(config, empty_init=False)
+    for name, weight in encoder.named_parameters():
+        if "layernorm" in name:  # the class leaves these weights uninitialised
+            weight.data.fill_(1)
+    prefix = Path("kolors-tokenizer").resolve()
+    SentencePieceTrainer.train(
+        sentence_iterator=iter(tiny.PROMPTS), model_prefix=str(prefix), model_type="char", minloglevel=2
+    )
+    tokenizer = diffusers.pipelines.kolors.ChatGLMTokenizer(f"{prefix}.model")
+    scheduler = diffusers.EulerDiscreteScheduler(**tiny.SD_BETAS, timestep_spacing="leading")
+    pipeline = diffusers.KolorsPipeline(tiny.image_autoencoder(), encoder, tokenizer, net, scheduler)
+    return pipeline, IMAGE | {"call": {"max_sequence_length": 32}}
+
+
+def omnigen() -> Built:
+    """Its transformer reads the prompt's tokens itself, and its time runs from 0 to 1."""
+    net = diffusers.OmniGenTransformer2DModel(
+        hidden_size=16, num_attention_heads=4, num_key_value_heads=4, intermediate_size=32, num_layers=1,
+        time_step_dim=4, rope_scaling={"long_factor": [1, 2], "short_factor": [1, 2]}, vocab_size=32, pad_token_id=2,
+    )  # fmt: skip
+    scheduler = diffusers.FlowMatchEulerDiscreteScheduler(invert_sigmas=True, num_train_timesteps=1)
+    return diffusers.OmniGenPipeline(net, scheduler, tiny.image_autoencoder(), tiny.tokenizer(64)), IMAGE
+
+
+def prx() -> Built:
+    skip_unless_installed("PRXPipeline")
+    net = diffusers.PRXTransformer2DModel(4, 2, WIDTH, 32, mlp_ratio=2.0, num_heads=2, depth=1, axes_dim=[8, 8])
+    sizes = tiny.encoder_sizes() | tiny.TOKEN_IDS | {"num_key_value_heads": 1, "head_dim": 8}
+    config = transformers.T5GemmaConfig(encoder=sizes)
+    encoder = diffusers.pipelines.prx.T5GemmaEncoder(config.encoder)
+    encoder.config = config  # this class loads only from the whole configuration
+    pipeline = diffusers.PRXPipeline(net, tiny.shifted_flow(), encoder, tiny.tokenizer(), tiny.flux_autoencoder())
+    pipeline.register_to_config(text_encoder=("prx", "T5GemmaEncoder"))
+    return pipeline, IMAGE | {"call": {"use_resolution_binning": False}}
+
+
+def stable_unclip() -> Built:
+    """A second diffusion model, its prior, draws an image's embedding for each sample."""
+    prior = diffusers.PriorTransformer(**TWO_HEADS, embedding_dim=WIDTH, num_layers=1, num_embeddings=12)
+    prior_scheduler = diffusers.DDPMScheduler(variance_type="fixed_small_log", prediction_type="sample")
+    normalizer = diffusers.pipelines.stable_diffusion.StableUnCLIPImageNormalizer(WIDTH)
+    parts = tiny.tokenizer(), tiny.clip_text(True), prior, prior_scheduler, normalizer, diffusers.DDPMScheduler()
+    net = tiny.unet(class_embed_type="projection", projection_class_embeddings_input_dim=2 * WIDTH)
+    scheduler = diffusers.DDIMScheduler(**tiny.SD_BETAS, prediction_type="v_prediction", clip_sample=False)
+    pipeline = diffusers.StableUnCLIPPipeline(
+        *parts, tiny.tokenizer(), tiny.clip_text(), net, scheduler, tiny.image_autoencoder()
+    )
+    return pipeline, IMAGE | {"call": {"prior_num_inference_steps": 2}}
+
+
 # Clips
 
 
@@ -280,12 +475,92 @@ def latte() -> Built:
     return diffusers.LattePipeline(*parts), CLIP | {"width": 32, "call": {"clean_caption": False}}
 
 
+def allegro() -> Built:
+    """Its autoencoder works only in tiles, which have 24 frames."""
+    net = diffusers.AllegroTransformer3DModel(
+        num_attention_heads=2, attention_head_dim=12, num_layers=1, cross_attention_dim=24, caption_channels=WIDTH,
+        sample_height=16, sample_width=16, sample_frames=6,
+    )  # fmt: skip
+    vae = diffusers.AutoencoderKLAllegro(
+        block_out_channels=(2, 2, 2, 2), layers_per_block=1, norm_num_groups=2, sample_size=128
+    )
+    parts = tiny.tokenizer(), tiny.t5(), vae, net, diffusers.EulerAncestralDiscreteScheduler()
+    settings = {"height": 128, "width": 128, "frames": 24, "steps": 3, "call": SHORT_PROMPTS | {"clean_caption": False}}
+    return diffusers.AllegroPipeline(*parts), settings
+
+
+def animatediff() -> Built:
+    adapter = diffusers.MotionAdapter((8, 16), 1, motion_num_attention_heads=2, motion_norm_num_groups=2)
+    scheduler = diffusers.DDIMScheduler(**tiny.SD_BETAS, clip_sample=False)
+    parts = tiny.image_autoencoder(), tiny.clip_text(), tiny.tokenizer(), tiny.unet(), adapter, scheduler
+    return diffusers.AnimateDiffPipeline(*parts), CLIP
+
+
+def cosmos3() -> Built:
+    """Its transformer reads the prompt's tokens itself."""
+    skip_unless_installed("Cosmos3OmniPipeline")
+    net = diffusers.Cosmos3OmniTransformer(
+        head_dim=6, hidden_size=12, intermediate_size=12, latent_channel=4, latent_patch_size=1, patch_latent_dim=4,
+        num_attention_heads=2, num_hidden_layers=1, num_key_value_heads=1, rope_axes_dim=[1, 1, 1], vocab_size=32,
+    )  # fmt: skip
+    parts = net, tiny.tokenizer(512), tiny.wan_autoencoder(), flow_solver()
+    return diffusers.Cosmos3OmniPipeline(*parts, enable_safety_checker=False), CLIP
+
+
+def easyanimate() -> Built:
+    """In diffusers, it fails without a negative prompt."""
+    net = diffusers.EasyAnimateTransformer3DModel(
+        **TWO_HEADS, in_channels=4, out_channels=4, time_embed_dim=8, text_embed_dim=WIDTH, num_layers=1, patch_size=2
+    )
+    vae = diffusers.AutoencoderKLMagvit(
+        block_out_channels=(4, 4, 4, 4), latent_channels=4, layers_per_block=1, norm_num_groups=2
+    )
+    language = tiny.qwen_vl_config().text_config.to_dict() | {"model_type": "qwen2_vl_text"}
+    vision = {"depth": 1, "embed_dim": 8, "hidden_size": WIDTH, "num_heads": 1}
+    encoder = transformers.Qwen2VLForConditionalGeneration(
+        transformers.Qwen2VLConfig(text_config=language, vision_config=vision)
+    )
+    return diffusers.EasyAnimatePipeline(vae, encoder, tiny.tokenizer(), net, tiny.shifted_flow()), CLIP | {
+        "negative_prompt": "blurry"
+    }
+
+
+def helios() -> Built:
+    """It has an Euler scheduler, because diffusers 0.44 cannot make its own under the tested numpy."""
+    net = diffusers.HeliosTransformer3DModel(**LIKE_WAN, rope_dim=ROPE_AXES)
+    pipeline = diffusers.HeliosPipeline(tiny.tokenizer(), umt5(), tiny.wan_autoencoder(), tiny.dynamic_flow(), net)
+    return pipeline, {"height": 64, "width": 64, "frames": 33, "steps": 2, "call": SHORT_PROMPTS}
+
+
+def kandinsky5() -> Built:
+    vae = diffusers.AutoencoderKLHunyuanVideo(
+        block_out_channels=(4, 4, 4, 4), latent_channels=4, layers_per_block=1, norm_num_groups=2
+    )
+    return diffusers.Kandinsky5T2VPipeline(*kandinsky5_parts(vae)), CLIP
+
+
+def motif_video() -> Built:
+    skip_unless_installed("MotifVideoPipeline")
+    net = diffusers.MotifVideoTransformer3DModel(
+        **TWO_HEADS, in_channels=9, out_channels=4, num_layers=1, num_single_layers=1, text_embed_dim=WIDTH,
+        rope_axes_dim=ROPE_AXES,
+    )  # fmt: skip
+    language = tiny.encoder_sizes(1) | tiny.TOKEN_IDS | {"num_key_value_heads": 2, "head_dim": 8, "dropout_rate": 0.0}
+    vision = tiny.encoder_sizes(1) | {"image_size": 16, "patch_size": 8}
+    config = transformers.T5Gemma2EncoderConfig(text_config=language, vision_config=vision, mm_tokens_per_image=4)
+    parts = tiny.shifted_flow(), tiny.wan_autoencoder(), transformers.T5Gemma2Encoder(config), tiny.tokenizer(), net
+    return diffusers.MotifVideoPipeline(*parts, diffusers.AdaptiveProjectedGuidance()), SHORT_CLIP
+
+
 BUILDERS: dict[str, Callable[[], Built]] = {
     builder.__name__: builder
     for builder in (
         *(ernie_image, longcat_image, qwen_image_21, krea_2, ideogram_46, z_image, z_image_omni, ovis_image),
         *(flux2_klein_kv, bria, nucleus, cogview3, cogview4, hidream, lumina, lumina2, pixart_alpha),
-        *(latent_consistency, tiny.sana_sprint),
+        *(latent_consistency, tiny.sana_sprint, bria_fibo, bria_fibo2, dreamlite, dreamlite_mobile, flux2_dev),
+        glm_image,
+        *(hunyuan_dit, hunyuan_image, hunyuan_image_distilled, kandinsky5_image, kolors, omnigen, prx, stable_unclip),
         *(skyreels_v2, skyreels_v2_forcing, wan_vace, anyflow, sana_video, latte),
+        *(allegro, animatediff, cosmos3, easyanimate, helios, kandinsky5, motif_video),
     )
 }

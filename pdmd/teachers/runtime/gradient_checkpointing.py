@@ -31,7 +31,8 @@ def checkpoint_blocks(net: Any, keep_attention: bool = False) -> None:
     """
 
     def run_block(block: nn.Module, *args: Any, **kwargs: Any) -> Any:
-        layers = layers_of(block).values()
+        module = getattr(block, "__self__", block)  # PRX hands over the block's method __call__
+        layers = layers_of(module).values()
         active = active_adapters(layers)
         adapter = active[0] if active else None
 

@@ -60,6 +60,8 @@ def read_pipeline(
     for name, part in pipeline.components.items():
         if name not in given_parts:
             finish_loading_part(part, files, name, files.weights_of(name))
+        if type(part).__name__ == "AutoencoderKLAllegro":  # it can only work in tiles
+            part.enable_tiling()
     return pipeline
 
 

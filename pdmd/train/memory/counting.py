@@ -367,8 +367,10 @@ def _skip_repeated_work(vae: nn.Module, counter: Weightless) -> None:
     Blending is slow to count, because it takes operations for each row of pixels. It works in place, so skipping it
     hardly changes the memory.
     """
+    # EasyAnimate's layers remember earlier frames, so the arguments alone do not decide the shape of a result.
+    has_state = hasattr(vae, "_clear_conv_cache")
     for name, net in vae.named_children():
-        if name in ("encoder", "decoder"):
+        if name in ("encoder", "decoder") and not has_state:
             vars(net)["forward"] = _CountedOnce(net, counter)
     for name in "blend_h", "blend_v", "blend_t":
         vars(vae)[name] = lambda neighbour, tile, extent: tile

@@ -9,10 +9,13 @@ import numpy as np
 import pytest
 import torch
 
+from pdmd.errors import UserError
 from pdmd.sample import load_model, load_source
 from pdmd.teachers.load import load_teacher
 from pdmd.teachers.runtime.embeddings import empty_encoder
+from pdmd.teachers.runtime.gradient_checkpointing import checkpoint_blocks
 from pdmd.teachers.sources.find import find_model
+from pdmd.train.memory.sizes import size_of
 from pdmd.train.students.training_teacher import training_teacher
 from tests.support import stock_pipelines
 from tests.support.further_pipelines import BUILDERS
@@ -67,6 +70,42 @@ def test_a_teacher_that_rewrites_prompts_is_refused_with_the_argument(saved, ref
     model = saved(name, call={})
     assert f'"{argument}": false' in refused("train", "--method=phased", "--teacher", model, "--dry-run")
     assert f'"{argument}": false' in refused("train", "--method=phased", "--teacher", model)
+
+
+@pytest.mark.parametrize(
+    ("name", "cause"),
+    [("hunyuan_image", "two guiders"), ("dreamlite", "two passes"), ("motif_video", "momentum to null")],
+)
+def test_guidance_that_a_student_cannot_learn_is_refused_before_loading(saved, refused, name, cause):
+    model = saved(name)
+    if name == "motif_video":
+        diffusers.AdaptiveProjectedGuidance(adaptive_projected_guidance_momentum=0.1).save_pretrained(model / "guider")
+    assert cause in refused("train", "--method=phased", "--teacher", model, "--dry-run")
+
+
+def test_an_autoencoder_that_needs_tiles_gets_them(saved):
+    assert load_model(saved("allegro"), steps=1).generate(PROMPTS[:1], [0]).shape == (1, 24, 128, 128, 3)
+
+
+def test_an_autoencoder_that_remembers_frames_is_counted_at_its_length(saved):
+    assert size_of(find_model(str(saved("easyanimate")))).frames == 5
+
+
+def test_a_pipeline_that_needs_values_is_not_said_to_lack_memory(saved):
+    """torch calls a tensor without values "unallocated". Such a teacher has no estimate, but it can be trained."""
+    with pytest.raises(UserError, match="does not run without weights"):
+        size_of(find_model(str(saved("cosmos3"))))
+
+
+def test_a_network_that_checkpoints_a_method_of_its_blocks_has_the_same_gradient():
+    net = BUILDERS["prx"]()[0].transformer
+    arguments = torch.randn(1, 4, 4, 4), torch.ones(1), torch.randn(1, 3, stock_pipelines.WIDTH)
+    weight = net.img_in.weight
+    (plain,) = torch.autograd.grad(net(*arguments)[0].square().sum(), weight)
+    checkpoint_blocks(net)
+    (checkpointed,) = torch.autograd.grad(net(*arguments)[0].square().sum(), weight)
+    assert plain.any()
+    torch.testing.assert_close(checkpointed, plain)
 
 
 def test_a_language_model_without_weights_does_not_write_for_ever(saved):

@@ -23,6 +23,7 @@ from pdmd.teachers.sources.pipeline_folder import SAFETY_CHECKER, PipelineFolder
 DENOISER = re.compile(r"unet|transformer")
 #: The arguments with which a pipeline lets a language model rewrite each prompt, and the part that is this model.
 REWRITES_PROMPTS = {"use_pe": "pe", "enable_prompt_rewrite": "text_encoder"}
+GUIDER_CONFIG, MOMENTUM = "guider/guider_config.json", "adaptive_projected_guidance_momentum"
 
 
 def stock_family(files: PipelineFolder, spec: str, call: Mapping[str, Any]) -> type[StockTeacher]:
@@ -73,6 +74,12 @@ def _problem(pipeline_type: Any, parts: Sequence[str], denoisers: Sequence[str])
         return "it denoises a clip piece by piece, and a student makes the whole clip at once"
     if "vision_language_encoder" in parts:  # GLM-Image
         return "a language model draws random tokens for each of its samples"
+    if "ocr_guider" in parts:  # HunyuanImage
+        return "it chooses between two guiders for each prompt; distil its guidance-distilled version, which has none"
+    if pipeline_type.__name__ == "DreamLitePipeline":
+        return "it takes two passes for a step even without guidance, and a student takes one"
+    if "motion_adapter" in parts:  # AnimateDiff
+        return "its denoiser is put together from a U-Net and a motion adapter"
     if any("controlnet" in part or "adapter" in part for part in parts):
         return "it has a ControlNet or an adapter; distil its base model"
     if list(denoisers) not in (["unet"], ["transformer"]):
@@ -88,6 +95,9 @@ def _problem_of_settings(pipeline_type: Any, files: PipelineFolder, call: Mappin
         if part in files.parts and call.get(argument, default_of_argument(pipeline_type, argument)):
             setting = f'"call": {{"{argument}": false}}'
             return f"a language model rewrites its prompts; turn that off with {setting} in a {SETTINGS_FILE}"
+    guider = files.config(GUIDER_CONFIG)
+    if guider.get(MOMENTUM) and guider.get("enabled", True):
+        return f"its guidance depends on the earlier steps; set {MOMENTUM} to null in its {GUIDER_CONFIG}"
     if files.options.get(OWN_SIGMAS):
         return f"the {OWN_SIGMAS} in its model_index.json would fix its student's steps too; remove that entry"
     return ""

@@ -340,7 +340,10 @@ def _class_on_device(pipeline_class: type, device: torch.device) -> type:
 
 
 def refusal(model: str, pipeline_name: str, reason: str) -> UserError:
-    return UserError(f"{model}, a {pipeline_name}, cannot be a teacher: {reason} (docs/models.md#other-pipelines)")
+    article = "an" if pipeline_name[0] in "AEIO" else "a"
+    return UserError(
+        f"{model}, {article} {pipeline_name}, cannot be a teacher: {reason} (docs/models.md#other-pipelines)"
+    )
 
 
 @contextmanager
