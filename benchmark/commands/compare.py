@@ -368,7 +368,8 @@ def _accept(baseline: Path, new: Path, reason: str, outputs: Outputs, **options:
 
 def _report_by_prompt(comparison: Comparison, outputs: Outputs, question: str | None) -> None:
     """Report a comparison by prompts, and write the page for a blind vote if --blind asks for it."""
-    from ..judging.votes import QUESTION, blind_pairs
+    from ..judging.preference import QUESTION
+    from ..judging.votes import blind_pairs
     from ..render.blind_page import write_blind_page
     from ..render.comparison_reporter import ComparisonReporter
     from ..report import write_page

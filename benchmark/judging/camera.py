@@ -46,18 +46,27 @@ def camera_change(aligned: Aligned, level: float) -> CameraChange | None:
     student_values = np.array([student_by_prompt[prompt] for prompt in ids])
     cameras = RatioOfMeans(base_values, student_values)
 
-    # The mean flows, in pixels a frame: `base` and `student` are the cameras' parts of the whole flows.
-    base, student = cameras.averages("higher")
+    # The mean flows in pixels a frame: first the cameras' parts, and then the whole flows.
+    base_camera, student_camera = cameras.averages("higher")
     measured_means = {values.metric: values.measured_means for values in aligned.values}
     base_flow, student_flow = measured_means.get(flow_metric) or (0.0, 0.0)  # 0 if the flow cannot be compared
-    matters_in_base = base > max(FLOW_FLOOR, CAMERA_SHARE * base_flow)
-    matters_in_student = student > max(FLOW_FLOOR, CAMERA_SHARE * student_flow)
+    matters_in_base = base_camera > max(FLOW_FLOOR, CAMERA_SHARE * base_flow)
+    matters_in_student = student_camera > max(FLOW_FLOOR, CAMERA_SHARE * student_flow)
+
+    # The camera's part in the lost flow.
+    flow_loss, camera_loss = base_flow - student_flow, base_camera - student_camera
+    role = CameraRole.NONE
+    if matters_in_base and flow_loss > 0:
+        if camera_loss > flow_loss / 2:
+            role = CameraRole.MAIN_CAUSE
+        elif camera_loss / base_camera >= flow_loss / base_flow:
+            role = CameraRole.POSSIBLE_CAUSE
 
     # A camera looks still below FLOW_FLOOR, or if it has only VISIBLE_SHARE, a tenth, of the motion beside it.
-    is_base_still = base <= max(FLOW_FLOOR, VISIBLE_SHARE * max(base_flow, student))
+    is_base_still = base_camera <= max(FLOW_FLOOR, VISIBLE_SHARE * max(base_flow, student_camera))
     interval = None
     if is_base_still:  # the ratio to a still camera is arbitrary, so it gets no interval, and a floor for the test
-        floor = max(FLOW_FLOOR, VISIBLE_SHARE * max(base, student))
+        floor = max(FLOW_FLOOR, VISIBLE_SHARE * max(base_camera, student_camera))
         cameras = RatioOfMeans(np.maximum(base_values, floor), np.maximum(student_values, floor))
     elif len(ids) >= MIN_PROMPTS:
         loss = cameras.interval(equal_tails(level))
@@ -65,18 +74,18 @@ def camera_change(aligned: Aligned, level: float) -> CameraChange | None:
         interval = replace(loss, low=as_change(loss.high, "higher"), high=as_change(loss.low, "higher"))
     return CameraChange(
         n=len(ids),
-        change=student / max(base, FLOW_FLOOR) - 1,
+        change=student_camera / max(base_camera, FLOW_FLOOR) - 1,
         interval=interval,
         stopped=0,
         basis=Basis.MEAN,
         status="",
-        base=base,
-        student=student,
+        base=base_camera,
+        student=student_camera,
         metric=name_by_dis(CAMERA_MOTION) if parse_name(flow_metric).is_by_dis else CAMERA_MOTION,
         is_base_still=is_base_still,
         matters=matters_in_base or matters_in_student,
         differs=differs_clearly(cameras, level),
-        role=_role_in_loss(base, student, base_flow, student_flow) if matters_in_base else CameraRole.NONE,
+        role=role,
     )
 
 
@@ -98,17 +107,6 @@ def without_blame_for_camera(outcomes: Sequence[GateOutcome], camera: CameraChan
             outcome = replace(outcome, status=UNDECIDED, reason=NOT_BLAMED, losses=losses)
         decided.append(outcome)
     return tuple(decided)
-
-
-def _role_in_loss(base_camera: float, student_camera: float, base_flow: float, student_flow: float) -> CameraRole:
-    """Return the camera's part in the lost flow: the main cause if it has lost over half of that amount, and a possible
-    cause if it has lost at least as large a share of itself as the flow has."""
-    flow_loss, camera_loss = base_flow - student_flow, base_camera - student_camera
-    if flow_loss <= 0:
-        return CameraRole.NONE
-    if camera_loss > flow_loss / 2:
-        return CameraRole.MAIN_CAUSE
-    return CameraRole.POSSIBLE_CAUSE if camera_loss / base_camera >= flow_loss / base_flow else CameraRole.NONE
 
 
 def differs_clearly(ratio: Difference, level: float) -> bool:

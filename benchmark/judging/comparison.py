@@ -20,7 +20,7 @@ from .change_records import CameraChange, Change, SubjectDoubt, ToneChange
 from .checks import FAILED, NOT_MEASURED, UNDECIDED, Caveat, CheckedResult
 from .distributions import Coverage
 from .evidence import ArtefactCount, Check, Count, LostPart, MeasuredGate, NotJudged, Outcome, SpeedGate
-from .votes import Preference
+from .preference import Preference
 
 SCHEMA_VERSION = 1
 

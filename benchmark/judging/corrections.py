@@ -21,7 +21,7 @@ class Rule(Enum):
     BLANK_FRAMES = "blank frames, noise and cuts count as still"
     UNUSABLE_PAIRS = "pairs with a black image or a ruined base are left out"
     PURE_NOISE = "pure noise has no motion, detail or diversity"
-    # values.py
+    # motion_values.py
     SLOW_DRIFT = "slow drift is no loss and no gain"
     # equal_noise.py
     EQUAL_NOISE = "noise is made equal, or else the prompt is left out"
@@ -29,7 +29,7 @@ class Rule(Enum):
     WITH_SUBJECT = "only prompts with a subject count"
     TOO_FAST = "subjects that are too fast for DIS on both sides are left out"
     ACROSS_CAMERA = "a followed subject is compared across the camera's move"
-    # values.py and subjects.py
+    # motion_values.py and subjects.py
     FLOOR = "what stands still gets the least visible motion"
 
 

@@ -19,7 +19,8 @@ from ..samples.manifest import MAX_DAMAGED_SHARE
 from ..stats import ROUNDING
 from ..suites import DIVERSITY, FIRST_FRAMES, MOTION
 from .align.aligned_results import AlignedResults
-from .align.measure_again import is_current, titles_of
+from .align.measure_again import is_current
+from .align.rescoring import titles_of
 from .checks import NOT_MEASURED, UNDECIDED
 from .evidence import Check, LostPart, NotJudged, Outcome
 from .gate_files import Gates
@@ -84,7 +85,7 @@ def _other_versions(results: AlignedResults, gates: Gates) -> Iterator[Check]:
     if results.base.result.is_baseline and "the base" in sides:
         baseline = shlex.quote(str(results.base.path.parent))
         steps.append(f"accept that result with: pdmd compare {baseline} RESULT {ACCEPT}")
-    text = f"{sides[0]} has another version of {listed(titles_of(names))}"
+    text = f"{sides[0]} has another version of {titles_of(names)}"
     advice = f"{results.why_not_measured_again}, so {'; then '.join(steps)}"
     yield Check(VERSIONS, UNDECIDED, text, evidence=NotJudged(advice))
 

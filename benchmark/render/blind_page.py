@@ -21,7 +21,8 @@ from pdmd.media import Size, read_video, write_png
 from pdmd.media.video_file import opened_video
 
 from ..judging.align.aligned_results import AlignedResults
-from ..judging.votes import QUESTION, BlindPair, blind_pairs
+from ..judging.preference import QUESTION
+from ..judging.votes import BlindPair, blind_pairs
 from ..samples.frame_format import format_in
 from ..samples.preview import SMALL
 from .formats import markup

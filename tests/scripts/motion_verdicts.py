@@ -25,7 +25,8 @@ from scipy import optimize
 from pdmd.benchmark import stats
 from pdmd.benchmark.artefacts.faults import detectors, find_artefacts
 from pdmd.benchmark.judge import for_round
-from pdmd.benchmark.judging.align.values import align, values_by_clip
+from pdmd.benchmark.judging.align.motion_values import values_by_clip
+from pdmd.benchmark.judging.align.values import align
 from pdmd.benchmark.judging.checks import FAILED, PASSED, UNDECIDED, worst
 from pdmd.benchmark.judging.counts.count_rules import decide_artefacts
 from pdmd.benchmark.judging.counts.paired_counts import PairedCounts

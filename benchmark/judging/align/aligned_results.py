@@ -154,15 +154,6 @@ class AlignedResults:
     def is_over_seeds(self) -> bool:
         return self.is_whole_large_suite and self.has_halves
 
-    @cached_property
-    def by_clip(self) -> AlignedResults:
-        """These results with each sample as its own prompt, such as "m003/1", to get the values of single clips."""
-        sides = []
-        for saved in self.base, self.student:
-            samples = zip(saved.samples, saved.items, strict=True)
-            sides.append(saved.with_samples([replace(sample, id=clip_id(*key_of(row))) for sample, row in samples]))
-        return replace(self, base=sides[0], student=sides[1])
-
     # Which samples are left out, and why
 
     @cached_property
@@ -291,14 +282,6 @@ class AlignedResults:
         return differing
 
     @cached_property
-    def nearly_still(self) -> frozenset[str]:
-        """The prompts whose clips all drift slowly or stand still, on both sides."""
-        moving = set[str]()
-        for samples in self.samples:
-            moving.update(samples.prompts[~samples.nearly_still].tolist())
-        return frozenset(self.base_samples.prompts.tolist()) - moving
-
-    @cached_property
     def moving_visibly(self) -> frozenset[str]:
         """The prompts with a clip, on either side, whose motion is visible even if its mean flow is low."""
         base, student = self.samples
@@ -396,10 +379,6 @@ class AlignedResults:
         if self.is_subject_motion(metric):
             return NO_SUBJECT
         return "too few samples" if metric in CONTENT and self.both_have(metric) else ""
-
-
-def clip_id(prompt: str, seed: str) -> str:
-    return f"{prompt}/{seed}"
 
 
 def _is_same_model(base: SavedResult, student: SavedResult) -> bool:

@@ -16,6 +16,7 @@ from pdmd.errors import UserError
 
 from ...artefacts.detectors import ItemRow, newly_pure_noise
 from ...features.dis import VERSIONS as DIS_BY_VERSION
+from ...features.estimators import RAFT
 from ...metrics.table import FLOW, SUBJECT_MOTION
 from ...results.saved import key_of
 from ...results.values import without_blank_frames
@@ -26,7 +27,7 @@ from ..paired_values import PairedValues
 from .added_noise import measure_with_noise
 from .aligned_results import AlignedResults
 from .corrected_values import corrected
-from .estimators import RAFT, flow_of
+from .estimators import flow_of
 from .pair_metrics import ON_PURE_NOISE
 
 #: Noise is a standard deviation (SD) in grey levels. If the noise of two clips differs by more than this, it affects
@@ -51,23 +52,35 @@ def under_equal_noise(paired: PairedValues, results: AlignedResults) -> tuple[Pa
     # 1. A clip of pure noise has no motion.
     for clip in clips:
         if clip.is_pure_noise:
-            flows.change_one_clip(clip.side, clip.prompt, -_compared_flow(clip.row, paired.metric))  # to 0
+            without_blank = without_blank_frames(clip.row, paired.metric)  # the mean has this value, if there is one
+            flows.change_one_clip(clip.side, clip.prompt, -(clip.value if without_blank is None else without_blank))
     paired = corrected(paired, flows.applied_to(paired), Rule.PURE_NOISE, ON_PURE_NOISE)
 
     # 2. The partner of each noisier clip is measured again. If that is impossible, and if noise may explain why the
     # noisier clip has more flow, the prompt is left out.
+    pure_noise = {(clip.side, key_of(clip.row)) for clip in clips if clip.is_pure_noise}  # no motion to measure
+    noisier = [
+        clip for clip in clips if clip.extra_noise and (clip.partner_side, key_of(clip.partner)) not in pure_noise
+    ]
     equalised: set[str] = set()
     left_out: set[str] = set()
-    for clip, partner_with_noise in _measure_partners(_noisier_than_partner(clips), FLOW, results):
+    for clip, partner_with_noise in _measure_partners(noisier, FLOW, results):
         if partner_with_noise is not None:
             change = _equalised_flow(clip, partner_with_noise) - clip.partner_value
             flows.change_one_clip(clip.partner_side, clip.prompt, change)
             equalised.add(clip.prompt)
         elif clip.value >= clip.partner_value and _may_come_from_noise(clip, results):
             left_out.add(clip.prompt)
-    if not (equalised or left_out):
+
+    # 3. Say what was done.
+    phrases = []
+    if remeasured := equalised - left_out:
+        phrases.append(f"for {len(remeasured)} of the pairs, noise was made equal before the flow was compared")
+    if left_out:
+        phrases.append(f"the flow of {len(left_out)} of the prompts was left out")
+    if not phrases:
         return paired, []
-    note = _note(equalised - left_out, left_out)
+    note = f"noise counts as motion: {', and '.join(phrases)}"
     remaining = flows.applied_to(paired).of_prompts(set(paired.ids) - left_out)
     return corrected(paired, remaining, Rule.EQUAL_NOISE, note), [note]
 
@@ -115,6 +128,51 @@ class PairedClip:
     extra_noise: float
 
 
+def _paired_clips(paired: PairedValues, results: AlignedResults) -> Iterator[PairedClip]:
+    """Yield every clip whose motion is compared: first the student's clips, then the base's."""
+    prompts, metric = set(paired.ids), paired.metric
+    for side, partner_side in (STUDENT, BASE), (BASE, STUDENT):
+        samples = results.samples[side]
+        noises, partner_noises = samples.column("noise"), samples.partner_column("noise")
+        pure_noise = newly_pure_noise(samples)
+        for index, (row, partner) in enumerate(zip(samples.rows, samples.partners, strict=True)):
+            noise, partner_noise, is_pure_noise = noises[index], partner_noises[index], pure_noise[index]
+            has_flows = row["id"] in prompts and row[metric] and partner[metric]
+            if not has_flows or key_of(row) in results.ruined_in_base:
+                continue
+            extra_noise = 0.0
+            is_noisier = not is_pure_noise and partner_noise < noise - NOISE_TOLERANCE
+            if is_noisier and not (_mostly_blank(row, metric) or _mostly_blank(partner, metric)):
+                extra_noise = float(np.sqrt(noise**2 - partner_noise**2))  # variances add up
+            value, partner_value = float(row[metric]), float(partner[metric])
+            yield PairedClip(
+                row["id"], side, partner_side, row, partner, value, partner_value, is_pure_noise, extra_noise
+            )
+
+
+def _measure_partners(
+    clips: list[PairedClip], metric: str, results: AlignedResults
+) -> list[tuple[PairedClip, float | None]]:
+    """Return each clip with its partner's value under the extra noise.
+
+    The value is None if RAFT has measured the results, if the partner's file is gone, or if the noise hides the motion.
+    """
+    dis_class = DIS_BY_VERSION.get(results.base.result.measured.flow_name)  # None for RAFT, which needs its network
+    if not (dis_class and clips):
+        return [(clip, None) for clip in clips]
+
+    def measure(clip: PairedClip, progress: TaskProgress) -> float | None:
+        progress.advance(0)  # only to raise if the work has been stopped, as by Ctrl-C
+        saved = results.base if clip.partner_side == BASE else results.student
+        try:
+            path = saved.file_of(clip.partner)
+            return measure_with_noise(metric, path, size_of(clip.partner), clip.extra_noise, dis_class())
+        except OSError, UserError:
+            return None
+
+    return list(zip(clips, in_parallel(clips, measure), strict=True))
+
+
 class _PromptMeans:
     """Each prompt's mean over its clips, on both sides, while single clips are being corrected."""
 
@@ -130,18 +188,6 @@ class _PromptMeans:
         whereas a change is that of the whole clip."""
         base, student = np.maximum(self.means, at_least)
         return replace(paired, base=base, student=student)
-
-
-def _noisier_than_partner(clips: list[PairedClip]) -> list[PairedClip]:
-    """Return the clips whose partners need more noise. A partner of pure noise has no motion to measure."""
-    pure_noise = {(clip.side, key_of(clip.row)) for clip in clips if clip.is_pure_noise}
-    return [clip for clip in clips if clip.extra_noise and (clip.partner_side, key_of(clip.partner)) not in pure_noise]
-
-
-def _compared_flow(row: ItemRow, metric: str) -> float:
-    """Return a clip's flow as comparisons use it, which is without the flow of its blank frames."""
-    without_blank = without_blank_frames(row, metric)
-    return float(row[metric]) if without_blank is None else without_blank
 
 
 def _equalised_flow(clip: PairedClip, partner_with_noise: float) -> float:
@@ -168,57 +214,6 @@ def _may_come_from_noise(clip: PairedClip, results: AlignedResults) -> bool:
         return True
     most_from_noise = RAFT_FLOW_PER_NOISE * clip.extra_noise * min(size_of(clip.row))
     return most_from_noise > NEGLIGIBLE_SHARE * clip.value
-
-
-def _note(remeasured: set[str], left_out: set[str]) -> str:
-    phrases = []
-    if remeasured:
-        phrases.append(f"for {len(remeasured)} of the pairs, noise was made equal before the flow was compared")
-    if left_out:
-        phrases.append(f"the flow of {len(left_out)} of the prompts was left out")
-    return f"noise counts as motion: {', and '.join(phrases)}"
-
-
-def _paired_clips(paired: PairedValues, results: AlignedResults) -> Iterator[PairedClip]:
-    """Yield every clip whose flow is compared: first the student's clips, then the base's."""
-    prompts, metric = set(paired.ids), paired.metric
-    for side, partner_side in (STUDENT, BASE), (BASE, STUDENT):
-        samples = results.samples[side]
-        noises, partner_noises = samples.column("noise"), samples.partner_column("noise")
-        columns = samples.rows, samples.partners, noises, partner_noises, newly_pure_noise(samples)
-        for row, partner, noise, partner_noise, is_pure_noise in zip(*columns, strict=True):
-            has_flows = row["id"] in prompts and row[metric] and partner[metric]
-            if not has_flows or key_of(row) in results.ruined_in_base:
-                continue
-            extra_noise = 0.0
-            is_noisier = not is_pure_noise and partner_noise < noise - NOISE_TOLERANCE
-            if is_noisier and not (_mostly_blank(row, metric) or _mostly_blank(partner, metric)):
-                extra_noise = float(np.sqrt(noise**2 - partner_noise**2))  # variances add up
-            values = float(row[metric]), float(partner[metric])
-            yield PairedClip(row["id"], side, partner_side, row, partner, *values, is_pure_noise, extra_noise)
-
-
-def _measure_partners(
-    clips: list[PairedClip], metric: str, results: AlignedResults
-) -> list[tuple[PairedClip, float | None]]:
-    """Return each clip with its partner's value under the extra noise.
-
-    The value is None if RAFT has measured the results, if the partner's file is gone, or if the noise hides the motion.
-    """
-    dis_class = DIS_BY_VERSION.get(results.base.result.measured.flow_name)  # None for RAFT, which needs its network
-    if not (dis_class and clips):
-        return [(clip, None) for clip in clips]
-
-    def measure(clip: PairedClip, progress: TaskProgress) -> float | None:
-        progress.advance(0)  # only to raise if the work has been stopped, as by Ctrl-C
-        saved = results.base if clip.partner_side == BASE else results.student
-        try:
-            path = saved.file_of(clip.partner)
-            return measure_with_noise(metric, path, size_of(clip.partner), clip.extra_noise, dis_class())
-        except OSError, UserError:
-            return None
-
-    return list(zip(clips, in_parallel(clips, measure), strict=True))
 
 
 def _mostly_blank(row: ItemRow, metric: str) -> bool:

@@ -40,7 +40,7 @@ from .comparability import Answer
 from .corrected_values import corrected
 from .embedding_values import pair_content, pair_likeness
 from .sample_statistics import contrast_gain, statistic_by_prompt
-from .value_gaps import explain_missing_values, why_gate_fails
+from .value_gaps import gaps_in
 
 #: The value of each metric of diversity for a prompt whose seeds all give the same image.
 NO_DIVERSITY = {"lpips": 0.0, SIMILARITY: 1.0, "seeds_alike": 1.0}
@@ -73,9 +73,10 @@ def pair_stored(results: AlignedResults, metric: str) -> PairedValues:
     is_built_in_sharpness = metric == SHARPNESS and not results.base.record(SHARPNESS).is_custom
     if metric == PICTURES_ALIKE or is_built_in_sharpness:
         return pair_over_shared_samples(results, metric)
-    if metric == "factor_diversity":  # the entropy of what a toy model's samples show
-        return pair_entropy(results, metric)
-    return pair_values(results, metric)
+    paired = pair_values(results, metric)
+    if metric == "factor_diversity" and results.has_other_seed_count:  # this entropy grows with the number of seeds
+        return replace(paired.of_prompts(()), left_out=("the two results have other numbers of seeds",))
+    return paired
 
 
 # The usual case: a metric's stored values
@@ -98,39 +99,39 @@ def pair_values(results: AlignedResults, metric: str, recomputed: Set[str] = fro
     ids = tuple(prompt for prompt in shared if prompt not in results.format_mismatches)
 
     # Decide whether the values are too incomplete to be judged.
-    user_spec = user_metrics_of(results.student.result).get(metric)
-    gaps, left_out = explain_missing_values(results, metric, base_column, student_column, user_spec)
-    problem = results.why_incomparable(metric) or why_gate_fails(results, gaps, shared)
+    problem, left_out = gaps_in(results, metric, base_column, student_column, shared)
     if results.comparability(metric).answer is not Answer.JUDGE:  # values from different code are not paired at all
         ids = ()
 
-    base_metric = results.base.result.metric(metric)
-    assert base_metric is not None
+    record = results.base.record(metric)
     stored = PairedValues(
         metric=metric,
-        direction=base_metric.direction,
+        direction=record.direction,
         base=np.array([base_means[prompt] for prompt in ids]),
         student=np.array([student_means[prompt] for prompt in ids]),
         ids=ids,
-        unit=base_metric.unit,
-        problem=problem,
+        unit=record.unit,
+        problem=results.why_incomparable(metric) or problem,
         scale_name=results.definition(metric).scale,
         left_out=tuple(left_out),
-        user_spec=user_spec,
+        user_spec=user_metrics_of(results.student.result).get(metric),
     )
-    if stored.is_flow:  # the floor under tiny flows is the last correction, which values.py applies
+    if stored.is_flow:  # the floor under tiny flows is the last correction, in motion_values.py
         stored = replace(stored, moving_visibly=results.moving_visibly, has_floor=False)
 
     # Count blank frames as still. This only changes the metrics of RAFT.
-    base_values = _with_changes(base_values, corrected_for_blank(results.base, metric))
-    student_values = _with_changes(student_values, corrected_for_blank(results.student, metric))
-    without_blank = _with_means(stored, prompt_means(base_values), prompt_means(student_values))
+    for saved, by_sample in (results.base, base_values), (results.student, student_values):
+        by_sample |= {key: value for key, value in corrected_for_blank(saved, metric).items() if key in by_sample}
+    without_blank = _with_means(stored, base_values, student_values)
     paired = corrected(stored, without_blank, Rule.BLANK_FRAMES, note_on_blank_frames(results))
 
     # Leave out the unusable pairs. A user's metric is judged on all samples.
     if results.base.record(metric).is_custom:
         return paired
-    usable = _without_black_images(paired, results)
+    usable = paired
+    undistorted = [prompt for prompt in paired.ids if prompt not in results.averaged_with_black]
+    if 2 <= len(undistorted) < len(paired.ids):  # at least two prompts must remain
+        usable = replace(paired.of_prompts(undistorted), left_out=(*paired.left_out, WITH_BLACK_IMAGES))
     usable = _without_ruined_base(usable, base_values, student_values, results, recomputed)
     return corrected(paired, usable, Rule.UNUSABLE_PAIRS, results.note_on_skipped_pairs)
 
@@ -147,24 +148,14 @@ def note_on_blank_frames(results: AlignedResults) -> str:
     )
 
 
-def _with_changes(values: Mapping[Key, float], changes: Mapping[Key, float]) -> dict[Key, float]:
-    return {key: changes.get(key, value) for key, value in values.items()}
-
-
-def _with_means(paired: PairedValues, base: Mapping[str, float], student: Mapping[str, float]) -> PairedValues:
-    """Return the values with these means by prompt. A prompt is left out unless both sides have a mean for it."""
-    paired = paired.of_prompts(base.keys() & student.keys())
-    base_values = np.array([base[prompt] for prompt in paired.ids])
-    student_values = np.array([student[prompt] for prompt in paired.ids])
-    return replace(paired, base=base_values, student=student_values)
-
-
-def _without_black_images(paired: PairedValues, results: AlignedResults) -> PairedValues:
-    """Return the values of the prompts that no black image distorts, unless fewer than two would remain."""
-    undistorted = [prompt for prompt in paired.ids if prompt not in results.averaged_with_black]
-    if 2 <= len(undistorted) < len(paired.ids):
-        return replace(paired.of_prompts(undistorted), left_out=(*paired.left_out, WITH_BLACK_IMAGES))
-    return paired
+def _with_means(
+    paired: PairedValues, base: Mapping[Key, float], student: Mapping[Key, float], skipped: Set[Key] = frozenset()
+) -> PairedValues:
+    """Return the values with each prompt's means over these samples, without the `skipped` ones. A prompt is left out
+    unless both sides have a mean for it."""
+    base_means = prompt_means({key: value for key, value in base.items() if key not in skipped})
+    student_means = prompt_means({key: value for key, value in student.items() if key not in skipped})
+    return _with_known_means(paired.of_prompts(base_means.keys() & student_means.keys()), base_means, student_means)
 
 
 def _without_ruined_base(
@@ -185,14 +176,10 @@ def _without_ruined_base(
     whole_prompts = {(prompt, "") for prompt, _ in skipped if prompt in paired.ids and prompt not in recomputed}
     if len(whole_prompts) <= len(paired.ids) / 2:  # at least half of the prompts must remain
         skipped |= whole_prompts
-    usable = _with_means(paired, _means_without(skipped, base), _means_without(skipped, student))
+    usable = _with_means(paired, base, student, skipped)
     if recomputed or not skipped.isdisjoint(base):  # only tell the user if this metric loses a value
         return replace(usable, left_out=(*usable.left_out, results.why_ruined_pairs_are_skipped))
     return usable
-
-
-def _means_without(skipped: Set[Key], values: Mapping[Key, float]) -> dict[str, float]:
-    return prompt_means({key: value for key, value in values.items() if key not in skipped})
 
 
 # Metrics whose stored values would mislead
@@ -220,17 +207,6 @@ def _with_known_means(paired: PairedValues, base: Mapping[str, float], student: 
     base_values = [base.get(prompt, value) for prompt, value in zip(paired.ids, paired.base, strict=True)]
     student_values = [student.get(prompt, value) for prompt, value in zip(paired.ids, paired.student, strict=True)]
     return replace(paired, base=np.array(base_values), student=np.array(student_values))
-
-
-def pair_entropy(results: AlignedResults, metric: str) -> PairedValues:
-    """Return the paired values of an entropy over seeds.
-
-    An entropy grows with the number of seeds, so no prompt is paired if the two results differ in that number.
-    """
-    paired = pair_values(results, metric)
-    if results.has_other_seed_count:
-        return replace(paired.of_prompts(()), left_out=("the two results have other numbers of seeds",))
-    return paired
 
 
 def _without_diversity_of_noise(paired: PairedValues, results: AlignedResults) -> PairedValues:

@@ -1,42 +1,46 @@
 """Decides whether the gaps in a metric's stored values fail its gate, or only get a note.
 
-A student must not pass because its worst samples have no value. So a gap in pdmd's own samples fails the gate. A few
-gaps are tolerated in another tool's samples, where a file may be odd, and in a user's metric, which may not suit every
-sample.
+A student must not pass because its worst samples have no value. But another tool's file may be odd, and a user's metric
+may not suit every sample. So the share of the samples that may lack their value is:
+
+    a built-in metric, samples by pdmd          none
+    a built-in metric, samples by another tool  MAX_DAMAGED_SHARE, 5 %
+    a user's metric, in the student             MAX_DAMAGED_SHARE
+    a user's metric, in the base                any, since that is not the student's fault
 """
 
-from collections.abc import Sequence, Set
+from collections.abc import Sequence
 
 from pdmd.errors import listed
 
-from ...metrics.common.spec import MetricSpec
+from ...metrics.table import spec
 from ...results.saved import Key, SavedResult
-from ...results.stored_user_metrics import spec_in
 from ...results.values import Values
 from ...samples.manifest import MAX_DAMAGED_SHARE
 from .aligned_results import AlignedResults
 
 
-def explain_missing_values(
-    results: AlignedResults, metric: str, base: Values, student: Values, user_spec: MetricSpec | None
-) -> tuple[list[str], list[str]]:
-    """Return two lists of lines about a metric's missing or invalid values: the problems, and the harmless notes.
+def gaps_in(
+    results: AlignedResults, metric: str, base: Values, student: Values, shared: Sequence[str]
+) -> tuple[str | None, list[str]]:
+    """Return why a metric's values are too incomplete to be judged, or else None, and the notes on harmless gaps.
 
-    `base` and `student` are the metric's stored columns. A column's `missing` has the reason for each absent value, and
-    its `problems` describe the invalid values. `user_spec` is None for a built-in metric.
+    `base` and `student` are the metric's stored columns, and `shared` has the prompts with a value in both. A column's
+    `missing` has the reason for each absent value, and its `problems` describe the invalid values.
     """
     problems: list[str] = []
     notes: list[str] = []
+    is_user_metric = results.student.record(metric).defined_by == "option"
 
-    # pdmd's own samples should have a value for each built-in metric. Gaps are expected only in other tools' samples,
-    # in a user's metric, and in a metric that needs the prompt. There, a value that both sides lack gets only a note.
+    # 1. Where gaps are expected, a value that both sides lack gets only a note.
     by_other_tools = results.base.is_from_another_tool and results.student.is_from_another_tool
-    may_skip_samples = by_other_tools or user_spec or spec_in(results.student.result, metric).needs_prompt
+    may_skip_samples = by_other_tools or is_user_metric or spec(metric).needs_prompt
     missing_in_both = base.missing.keys() & student.missing.keys() if may_skip_samples else set()
     if missing_in_both:
         reasons = [why for key, why in base.missing.items() if key in missing_in_both]
         notes.append(f"no value on either side for {len(missing_in_both)}: {listed(reasons, '; ')}")
 
+    # 2. Each side's own gaps
     for side, saved, values in (("base", results.base, base), ("student", results.student, student)):
         problems += [f"{side}: {text}" for text in values.problems.values()]
         rows = saved.rows(metric)  # a row for each sample, or for a metric such as diversity, for each prompt
@@ -46,30 +50,25 @@ def explain_missing_values(
         missing = {key: why for key, why in values.missing.items() if key not in missing_in_both}
         if not missing:
             continue
+        if is_user_metric:
+            allowed_share = 1.0 if side == "base" else MAX_DAMAGED_SHARE
+        else:
+            allowed_share = MAX_DAMAGED_SHARE if saved.is_from_another_tool else 0.0
+        lost = sum(_lost_samples(results, saved, key) for key in missing)
         text = f"{side}: no value for {len(missing)} of {len(rows)} {'samples' if is_per_sample else 'prompts'}: "
         reasons = list(missing.values())
-        if _lacks_too_many(results, saved, missing.keys(), is_user_metric=user_spec is not None):
+        if lost > allowed_share * len(saved.items):
             problems.append(text + reasons[0])
         else:
             notes.append(text + listed(reasons, "; "))
-    return problems, notes
 
-
-def _lacks_too_many(results: AlignedResults, saved: SavedResult, missing: Set[Key], is_user_metric: bool) -> bool:
-    """Return whether the values that are `missing` in `saved`, one of the two results, make a metric's gate fail.
-
-    The share of the samples that may lack their value is:
-
-    a built-in metric, samples by pdmd          none
-    a built-in metric, samples by another tool  MAX_DAMAGED_SHARE, 5 %
-    a user's metric, in the student             MAX_DAMAGED_SHARE
-    a user's metric, in the base                any, since that is not the student's fault
-    """
-    if is_user_metric and saved is results.base:
-        return False
-    lost = sum(_lost_samples(results, saved, key) for key in missing)
-    allowed_share = MAX_DAMAGED_SHARE if saved.is_from_another_tool or is_user_metric else 0
-    return lost > allowed_share * len(saved.items)
+    # 3. Pairs of different formats, which only other tools' samples may have
+    other_formats = [results.format_mismatches[prompt] for prompt in shared if prompt in results.format_mismatches]
+    if not (results.base.is_from_another_tool or results.student.is_from_another_tool):
+        problems += other_formats
+    if not problems and len(other_formats) == len(shared):
+        problems.append("no prompt has it on both sides")
+    return listed(problems, "; ") if problems else None, notes
 
 
 def _lost_samples(results: AlignedResults, saved: SavedResult, key: Key) -> int:
@@ -90,18 +89,3 @@ def _lost_samples(results: AlignedResults, saved: SavedResult, key: Key) -> int:
     rows = [row for row in prompt_rows if seed in ("", row["seed"])]
     has_unreadable = any(row["frames"] == "0" for row in rows)  # an unreadable file is recorded with 0 frames
     return 0 if has_unreadable else len(rows)
-
-
-def why_gate_fails(results: AlignedResults, gaps: list[str], shared: Sequence[str]) -> str | None:
-    """Return why a metric's values are too incomplete to be judged, or None if they are not.
-
-    `gaps` describes the serious gaps in its values, and `shared` has the prompts with a value on both sides.
-    """
-    other_formats = [results.format_mismatches[prompt] for prompt in shared if prompt in results.format_mismatches]
-    both_made_by_pdmd = not (results.base.is_from_another_tool or results.student.is_from_another_tool)
-    problems = gaps + other_formats if both_made_by_pdmd else gaps  # other tools' samples may differ in format
-    if problems:
-        return listed(problems, "; ")
-    if len(other_formats) == len(shared):  # no prompt remains
-        return "no prompt has it on both sides"
-    return None

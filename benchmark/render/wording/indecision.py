@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 from pdmd.train.memory.machine import duration
 
-from ...judging.align.values import values_by_clip
+from ...judging.align.motion_values import values_by_clip
 from ...judging.comparison import Comparison
 from ...judging.evidence import NotJudged
 from ...judging.gates import scales_of

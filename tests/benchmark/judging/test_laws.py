@@ -293,7 +293,9 @@ def test_a_metric_of_whole_prompts_keeps_them_if_most_have_a_blank_seed(ruined_p
         saved = read_saved(Path("results", side))
         metric = replace(saved.result.metrics[0], name="lpips", direction="higher", value=lpips)
         rows = [{**row, "lpips": str(lpips)} for row in saved.prompts]
-        sides.append(replace(saved, result=replace(saved.result, metrics=(metric,)), prompts=rows))
+        provenance = {**saved.result.provenance, "judging": {"lpips": {"status": "measured"}}}
+        result = replace(saved.result, metrics=(metric,), provenance=provenance)
+        sides.append(replace(saved, result=result, prompts=rows))
     (paired,) = pair_all(check_comparable(*sides))
     assert paired.student / paired.base == pytest.approx([0.5] * remaining)
     assert bool(paired.left_out) == (remaining < 5)

@@ -18,14 +18,13 @@ from scipy import special
 
 from pdmd.benchmark.compare.by_prompt import compare_sides
 from pdmd.benchmark.judging.align.aligned_results import AlignedResults
+from pdmd.benchmark.judging.preference import QUESTION, preference
 from pdmd.benchmark.judging.votes import (
-    QUESTION,
     Ballot,
     Preference,
     Vote,
     blind_pairs,
     count_votes,
-    preference,
     read_ballots,
 )
 from pdmd.benchmark.render import blind_page as blind

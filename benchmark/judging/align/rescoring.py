@@ -1,0 +1,162 @@
+"""Scores a stored result's samples with today's version of some metrics, for measure_again.py.
+
+Only the values in memory are replaced. Any scoring also renews the STATISTICS, from which artefacts are counted.
+"""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from pdmd.errors import UserError, listed, out_of_memory
+from pdmd.io.console.once import log_once_per_command
+from pdmd.io.console.progress import no_progress
+
+from ... import features
+from ...features.dis import dis_version
+from ...features.estimators import LACK_OF_MEMORY, RAFT
+from ...features.known_weights import weights_of
+from ...features.weights import can_run
+from ...features.weights_sources import SOURCES
+from ...metric_record import measured_record
+from ...metrics.reserved_names import displaced_column
+from ...metrics.table import parse_name, plain_title, spec
+from ...results.judging import names_of_user_metrics
+from ...results.saved import SavedResult
+from ...results.schema import RECORDS, STATISTICS, Missing
+from ...samples.frame_format import size_of
+from ...samples.sample_folder import SampleFolder
+from ...score import one_pass
+from ...scoring.cache import STATISTICS_VERSION
+from ...scoring.items import PromptScore, fact_cells
+from ...scoring.means import average, averaged_prompts
+from ...scoring.raft_time import flops_of_folder, raft_time
+from ...scoring.scorer import Scorer
+from ...suites import DIVERSITY, get_suite
+from .estimators import flow_of, networks_behind
+
+
+def rescored(
+    saved: SavedResult, measurements: Sequence[str], other: SavedResult, weights: Mapping[str, Path], device: str
+) -> SavedResult:
+    """Return a result with today's version of these `measurements`, by the networks that have measured the `other`
+    result. `weights` are the files of --weights. Raises UserError if the samples cannot be measured here."""
+    if not measurements:
+        return saved
+
+    # 1. Score the samples as a benchmark does, but only with these metrics.
+    names = [name for name in measurements if name != STATISTICS]
+    folder = _folder_of(saved)
+    suite = get_suite(folder.suite, folder.clips)
+    suite = replace(suite, metrics=(*suite.metrics, *(parse_name(name).quantity for name in names)))
+    try:
+        scorer = Scorer(suite, _networks(names, saved, other, weights, device), device=device)
+        metrics = [metric for metric in scorer.metrics_for(folder) if metric.name in names]
+        if lacking := set(names) - {metric.name for metric in metrics}:
+            raise UserError(f"only a benchmark can measure {plain_title(min(lacking))}")
+        line = f"measuring {saved.path.parent} again, since it has another version of {titles_of(measurements)}"
+        duration = raft_time(flops_of_folder(folder), device) if "raft" in scorer.networks else ""
+        log_once_per_command(f"{line}. {duration}" if duration else line)
+        scores = one_pass(folder, scorer.groups(folder), scorer, metrics, no_progress)
+    except Exception as error:
+        if not out_of_memory(error):
+            raise
+        raise UserError(f"{device} {LACK_OF_MEMORY} for the networks") from error
+
+    # 2. Give each metric its new mean and its new record.
+    estimators = scorer.provenance(folder, metrics)
+    if not any(metric.spec.of_flow for metric in metrics):
+        estimators.pop("flow", None)  # the stored flow stays
+    prompts = averaged_prompts(scores, metrics, scorer)
+    means = {mean.name: mean for mean in saved.result.metrics}
+    records = dict(saved.result.provenance[RECORDS])
+    for metric in metrics:
+        mean = average(metric, prompts, folder, scorer)
+        if isinstance(mean, Missing):
+            raise UserError(mean.reason)
+        means[metric.name] = mean
+        records[metric.name] = measured_record(metric.name, metric.spec, mean.estimator, estimators).as_json()
+    provenance = {**saved.result.provenance, **estimators, RECORDS: records, STATISTICS: str(STATISTICS_VERSION)}
+    result = replace(saved.result, metrics=tuple(means.values()), provenance=provenance)
+
+    # 3. Put the samples' values into the rows.
+    return _with_values(replace(saved, result=result, stored=saved.stored or saved), scores, names)
+
+
+def titles_of(measurements: Sequence[str]) -> str:
+    return listed(["the check for artefacts" if name == STATISTICS else plain_title(name) for name in measurements])
+
+
+def _folder_of(saved: SavedResult) -> SampleFolder:
+    """Return the folder to score: exactly the result's samples, at the sizes at which it has measured them."""
+    result = saved.result
+    sizes = {}
+    if result.made.model.downscaled_to:
+        sizes = {row["file"]: size_of(row) for row in saved.items if row["frames"] != "0"}
+    return SampleFolder(
+        path=saved.home,
+        suite=result.suite,
+        name=saved.name,
+        domain=result.made.model.domain,
+        samples=saved.samples,
+        prompts=len(saved.by_prompt),
+        clips=result.suite == DIVERSITY.name and saved.has_clips,
+        record=result.generation,
+        sizes=sizes,
+    )
+
+
+def _networks(
+    names: Sequence[str], saved: SavedResult, other: SavedResult, weights: Mapping[str, Path], device: str
+) -> dict[str, Any]:
+    """Return the networks of these metrics, with the weights that have measured the `other` result. Raises UserError
+    if they are not here."""
+    flow = flow_of(saved)
+    # A Scorer always needs a version of DIS, the estimator of flow that has no network, even if it does not use it.
+    dis = flow if flow and flow != RAFT else "dis-1"
+    networks: dict[str, Any] = {"dis": dis_version(dis)}
+    needed = {spec(name).network for name in names if not parse_name(name).is_by_dis} - {None}
+    if not needed:
+        return networks
+    if not can_run():
+        raise UserError("torch is not installed")
+    from pdmd.teachers.interface import check_device  # slow to import, and a comparison usually does not need it
+
+    check_device(device)
+    records = networks_behind(other)
+    downloadable = [name for name in SOURCES if name in needed]
+    for name in downloadable:
+        network = features.load(name, weights, device)
+        if network is None or weights_of(network.provenance()) != weights_of(records.get(name, {})):
+            raise UserError(f"its weights of {SOURCES[name].name} are not here")
+        networks[name] = network
+    return networks | features.load_shipped(needed, device)  # the networks that come with pdmd
+
+
+def _with_values(saved: SavedResult, scores: Sequence[PromptScore], names: Sequence[str]) -> SavedResult:
+    """Return `saved` with the new statistics, and the new values of the metrics `names`, in its rows. Raises
+    UserError if a sample has become unreadable."""
+    # The rows of items.csv, one for each sample
+    user_metrics = names_of_user_metrics(saved.result)
+    items_by_file = {item.file: item for score in scores for item in score.items}
+    rows = [dict(row) for row in saved.items]
+    for row in rows:
+        if row["frames"] == "0":
+            continue
+        item = items_by_file[row["file"]]
+        if not item.frames:
+            raise UserError(f"{item.file} cannot be read here")
+        for column, cell in fact_cells(item).items():  # the statistics
+            if cell is not None:  # a statistic takes another column if a user's metric has its name
+                row[displaced_column(column) if column in user_metrics else column] = str(cell)
+        for name in names:
+            if name in item.values or name in item.problems:  # a failed measurement leaves an empty cell
+                row[name] = str(item.values.get(name, ""))
+
+    # The rows of prompts.csv, which has metrics such as diversity
+    values_by_prompt = {score.id: score.values for score in scores}
+    prompts = []
+    for prompt_row in saved.prompts:
+        values = values_by_prompt.get(prompt_row["id"], {})
+        prompts.append({**prompt_row, **{name: str(values.get(name, "")) for name in names if name in prompt_row}})
+    return replace(saved, items=rows, prompts=prompts)
