@@ -16,7 +16,13 @@ from pdmd.version import version_numbers
 OPENCV = "opencv-python-headless"
 OTHER_OPENCVS = ("opencv-python", "opencv-contrib-python", "opencv-contrib-python-headless")
 #: The packages whose modules have other names.
-MODULES = {OPENCV: "cv2", "huggingface-hub": "huggingface_hub", "pillow": "PIL", "pyyaml": "yaml"}
+MODULES = {
+    OPENCV: "cv2",
+    "huggingface-hub": "huggingface_hub",
+    "markdown-it-py": "markdown_it",
+    "pillow": "PIL",
+    "pyyaml": "yaml",
+}
 #: Smaller packages that install the same module as another package, and serve pdmd as well.
 LIGHT_BUILDS = {"mlflow": "mlflow-skinny"}
 #: The packages whose versions can change a sample.
