@@ -132,7 +132,8 @@ def _source_of(model: Any) -> ModelSource:
     from pdmd.teachers.sources.find import of_module
     from pdmd.teachers.sources.model_source import FUNCTION
 
-    from .benching.rows import LOADED, InMemory
+    from .benching.options import LOADED
+    from .benching.rows import InMemory
 
     if hasattr(model, "generate") and hasattr(model, "identity"):
         return InMemory.of(model, model.name, LOADED)

@@ -24,7 +24,7 @@ from ...running.ignored_options import (
     warn_of_ignored_weights,
 )
 from ...suites import DIVERSITY, FIRST_FRAMES
-from .options import Options
+from .options import LOADED, Options
 
 if TYPE_CHECKING:
     from pdmd.teachers.sources.model_source import ModelSource
@@ -140,21 +140,12 @@ def _cases_of(requests: Sequence[Request], sources: Sequence[ModelSource]) -> li
         ONLY_MEDIA: not first.models,
         ONLY_IMAGES: all(request.suite.frames == 1 for request in requests),
         ONE_AT_A_TIME: all(map(takes_no_batches, first.models)),
-        ALREADY_LOADED: _are_loaded(sources),
+        ALREADY_LOADED: sources and all(source.kind == LOADED for source in sources),
         NO_FLOW: not any(measures_flow(request.suite) for request in requests),
         MANIFESTS: all(folder.has_manifest for folder in first.folders.values()),
         NO_MEDIA: not first.media,
     }
     return [case for case, is_true in applies.items() if is_true]
-
-
-def _are_loaded(sources: Sequence[ModelSource]) -> bool:
-    """Return whether there are models, and all were passed to `pdmd.bench` ready to sample."""
-    if not sources:
-        return False
-    from .rows import LOADED  # imports torch, which folders of media do not need
-
-    return all(source.kind == LOADED for source in sources)
 
 
 def _usable_networks(requests: Sequence[Request]) -> set[str | None]:

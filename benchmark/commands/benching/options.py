@@ -22,6 +22,8 @@ from pdmd.teachers.sources.model_source import ModelSource
 from ...suites import ALL
 from ..verdict_options import AllowUndecided, ReportOnly
 
+#: The `kind` of a model that the caller of `pdmd.bench` has loaded already.
+LOADED = "loaded"
 #: The fields of a Request that `pdmd.bench` takes, although the command has no option for them.
 REQUEST_SETTINGS = ("codec", "command", "gated", "media_first", "name_patterns", "needed", "reports", "shard")
 

@@ -45,13 +45,10 @@ from pdmd.train.students.training_teacher import run_of, training_teacher
 from ...generating.earlier import TEACHER_SUFFIX
 from ...running.unloaded import Group, LazyModel, Memory
 from .ignored import NO_PIPELINE, refuse_unused
-from .options import Options
+from .options import LOADED, Options
 
 if TYPE_CHECKING:
     from pdmd.sample import Model
-
-#: The `kind` of a model that the caller of `pdmd.bench` has loaded already.
-LOADED = "loaded"
 
 
 def plan_models(

@@ -148,7 +148,7 @@ def parquet_rows(content: bytes, name: str) -> list[Row]:
         header = [column.casefold() for column in columns]
         prompt_column = columns[header.index(_prompt_column(header, columns, name))]
         prompts = file.read([prompt_column]).column(0).to_pylist()
-        others = {}
+        others: dict[str, list[Any]] = {}
         for field in file.schema_arrow:
             if field.name != prompt_column:
                 others |= _ids_or_files(file, field)
