@@ -10,7 +10,6 @@ import contextlib
 import os
 import sys
 from collections.abc import Iterator, Mapping
-from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -34,7 +33,6 @@ from pdmd.teachers.sources.lora_files import local_lora_file
 from pdmd.teachers.sources.model_files import has_student
 from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.name_checks import NEEDS_NO_GPU, check_planned
-from pdmd.teachers.sources.recorded_loras import RecordedLoras
 from pdmd.teachers.sources.run_layout import CHECKPOINTS, RUNS, STUDENT
 
 if TYPE_CHECKING:
@@ -304,15 +302,17 @@ def _dry_run_of_a_resumed_run(folder: Path, changes: Mapping[str, Any], gpus: in
     """Print what the run in `folder` would need with these `changes` to its settings, and how much of it is done. The
     folder is only read."""
     from pdmd.commands.training.resume_notes import announce_changes, announce_single_process
-    from pdmd.config.run_record.run_config import read_config, recorded_usual_ema, teacher_pin
+    from pdmd.config.run_record.recorded_teacher import teacher_as_begun
+    from pdmd.config.run_record.run_config import read_config, recorded_teacher, recorded_usual_ema, teacher_pin
     from pdmd.train.memory.sizes import size_of_run
     from pdmd.train.saved_state.checkpoints import last_step
     from pdmd.train.saved_state.resume import with_changes
 
     stored_config, content = read_config(folder, teacher=changes.get("teacher", ""))
     config = with_changes(folder, stored_config, changes, recorded_usual_ema(folder, content))
-    source = find_planned(config.teacher, teacher_pin(content))  # at the hub commit that the run's config.json records
-    source = replace(source, recorded_loras=RecordedLoras.of_run(content.get("made_of")))
+    recorded = recorded_teacher(content)
+    source = find_planned(config.teacher, teacher_pin(content), recorded.get("sha256")).as_recorded(recorded)
+    source = teacher_as_begun(source, content.get("made_of") or {})
     is_finished = has_student(folder / STUDENT)
     done = stored_config.generator_steps if is_finished else last_step(folder / CHECKPOINTS)
     total = config.generator_steps

@@ -26,6 +26,7 @@ from pdmd.teachers.sources.name_checks import check_name
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder
 from pdmd.teachers.sources.run_layout import STUDENT, check_is_finished
 from pdmd.teachers.sources.sampling import EULER
+from pdmd.teachers.spec import ModelSpec
 from pdmd.train.memory.machine import GB, disk_room
 from pdmd.train.students.trained import find_trained
 
@@ -60,7 +61,7 @@ def export(
     if form == "onnx":
         _export_onnx(source, to, compute)
     else:
-        _write(_prepare(source, form, compute, format_is_stated), to, tables)
+        _write(_prepare(ModelSpec.of(source, compute=compute), form, format_is_stated), to, tables)
     return to
 
 
@@ -79,13 +80,14 @@ def check(spec: str, to: Path, form: str) -> None:
     check_place("DIR", to, folder=True)
 
 
-def _prepare(source: ModelSource, form: str, compute: Compute, format_is_stated: bool) -> Export:
+def _prepare(spec: ModelSpec, form: str, format_is_stated: bool) -> Export:
     """Prepare the export of a student as a diffusers pipeline or as LoRA files."""
+    source = spec.source
     if not source.student:
         raise UserError(f"{source.name} is a teacher; export takes a run, a checkpoint or a student's folder")
     if source.kind not in EXPORTS:
         raise not_a_pipeline(source.name)
-    return EXPORTS[source.kind](source, form, compute, format_is_stated)
+    return EXPORTS[source.kind](spec, form, format_is_stated)
 
 
 def _write(job: Export, to: Path, tables: Sequence[str]) -> None:
@@ -119,28 +121,29 @@ def _export_onnx(source: ModelSource, to: Path, compute: Compute) -> None:
         write_sums(folder)
 
 
-def _prepare_unet(source: ModelSource, form: str, compute: Compute, format_is_stated: bool) -> Export:
+def _prepare_unet(spec: ModelSpec, form: str, format_is_stated: bool) -> Export:
     """Prepare the export of an unconditional U-Net's student, which can only be copied as it is."""
-    if form == "lora" or compute.dtype != "float32":
+    if form == "lora" or spec.compute.dtype != "float32":
         raise UserError(
-            f"{source.name} is a U-Net, which is exported whole and in float32: leave out --format and --dtype"
+            f"{spec.source.name} is a U-Net, which is exported whole and in float32: leave out --format and --dtype"
         )
     from pdmd.export.pipeline import as_copy
 
-    return as_copy(source.downloaded(), format_is_stated)
+    return as_copy(spec.source.downloaded(), format_is_stated)
 
 
-def _prepare_pipeline(source: ModelSource, form: str, compute: Compute, format_is_stated: bool) -> Export:
+def _prepare_pipeline(spec: ModelSpec, form: str, format_is_stated: bool) -> Export:
     """Prepare the export of a student that takes prompts, as LoRA files or as a whole pipeline."""
+    source = spec.source
     if form == "lora" and not (source.student and source.student.lora):
         raise UserError(
             f"{source.name} is fully fine-tuned and has no LoRA: use --format diffusers, or train with --student lora"
         )
-    source = source.downloaded()
+    source.downloaded()
     from pdmd.export.lora import as_lora
     from pdmd.export.pipeline import as_pipeline
 
-    return as_lora(source) if form == "lora" else as_pipeline(source, compute, format_is_stated)
+    return as_lora(source) if form == "lora" else as_pipeline(spec, format_is_stated)
 
 
 #: The function that prepares the export, for each kind of student.

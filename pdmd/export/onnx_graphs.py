@@ -18,6 +18,7 @@ from pdmd.errors import UserError
 from pdmd.io.files import identity_without_path
 from pdmd.plan import expert_at
 from pdmd.sample import Guided, Sampler, Student
+from pdmd.teachers.adapters.fine_tune import OWN_COPIES
 from pdmd.teachers.families.wan import Wan
 from pdmd.teachers.runtime.lora import copy_without_adapters
 
@@ -42,7 +43,7 @@ def write_experts(model: Sampler, folder: Path) -> None:
         guidance = 1.0
         grid = model.grid
         expert_of_step = model.expert_of_step
-    elif isinstance(model, Guided) and (len(teacher.experts) == 1 or model.settings.copies_denoiser):
+    elif isinstance(model, Guided) and (len(teacher.experts) == 1 or OWN_COPIES in (teacher.fine_tune or {})):
         # A teacher, which is sampled with CFG. model.json has room for only one guidance weight, so the teacher must
         # have a single denoiser, or experts that are all copies of one denoiser.
         nets = teacher.experts

@@ -33,6 +33,7 @@ from pdmd.teachers.sources.model_files import CARD, MERGED
 from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.pipeline_folder import chosen_weights
 from pdmd.teachers.sources.quantised import WeightReader
+from pdmd.teachers.spec import ModelSpec
 from pdmd.teachers.students.pipeline_students import save_pipeline
 from pdmd.teachers.students.publishing import clean_configurations, without_teachers_path
 
@@ -41,19 +42,19 @@ SHARD_PATTERN = SAFETENSORS_WEIGHTS_NAME.replace(".", "{suffix}.")
 MAX_SHARD_BYTES = 5 * 10**9
 
 
-def as_pipeline(source: ModelSource, compute: Compute, format_is_stated: bool = True) -> Export:
+def as_pipeline(spec: ModelSpec, format_is_stated: bool = True) -> Export:
     """Prepare the export of a student as a pipeline folder.
 
-    `compute` gives the dtype of the weights, and the device on which adapters are merged. Raises UserError if the
+    The spec gives the dtype of the weights, and the device on which adapters are merged. Raises UserError if the
     student's base model is gone or has changed, and if diffusers would not load all experts of a format that the user
     has not stated.
     """
-    student = source.student
+    source, student, compute = spec.source, spec.source.student, spec.compute
     assert student
 
     # `teacher` is the pipeline into which the student's experts go, loaded without weights. For a LoRA student that is
     # its base model, and otherwise it is the student's own pipeline.
-    teacher = base_of(source) if student.lora else without_weights(source)
+    teacher = base_of(source) if student.lora else without_weights(spec)
     teacher.restore_from_student(student, source.folder)
     teacher.fine_tune = student.teacher.get("fine_tune")  # for the model card
     pipeline_folder = teacher.pipeline_files.path

@@ -11,7 +11,6 @@ The LoRA files themselves are small. `read_change` reads one as a `FineTune`: lo
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any
 
 from safetensors import SafetensorError
 from torch import Tensor
@@ -22,22 +21,20 @@ from pdmd.teachers.load_pipeline import empty_teacher, family_of
 from pdmd.teachers.runtime.lora import FineTune
 from pdmd.teachers.sources.model_files import recorded_overrides
 from pdmd.teachers.sources.model_source import ModelSource
+from pdmd.teachers.spec import ModelSpec
 from pdmd.teachers.students.pipeline_students import check_base, read_lora, warn_of_other_configuration
 
 #: What reading a damaged file raises.
 READ_ERRORS = (SafetensorError, KeyError, ValueError, TypeError, RuntimeError)
 
 
-def without_weights(
-    source: ModelSource, download_weights: bool = True, overrides: Mapping[str, Any] | None = None
-) -> PipelineTeacher:
+def without_weights(spec: ModelSpec, download_weights: bool = True) -> PipelineTeacher:
     """Return a model as a teacher whose networks have no weights. That is enough to write a student's files.
 
-    Without `download_weights`, only the small files of a model on the hub are downloaded. `overrides` change the
-    model's settings, with the keys of a pdmd.json. Raises UserError if the files cannot be read.
+    Without `download_weights`, only the small files of a model on the hub are downloaded. Raises UserError if the files
+    cannot be read.
     """
-    overrides = {**source.teacher_settings, **(overrides or {})}
-    source = source.without_alias.unpacked()  # the model's own folder, even if the user has named a settings file
+    source, overrides = spec.source.without_alias.unpacked(), spec.overrides
     student = source.student
     if student and student.lora:
         teacher = base_of(source, download_weights).as_student(source, overrides)
@@ -59,7 +56,7 @@ def base_of(source: ModelSource, download_weights: bool = True) -> PipelineTeach
     student = source.student
     assert student
     assert student.lora
-    teacher = without_weights(source.base, download_weights, recorded_overrides(student))
+    teacher = without_weights(ModelSpec.of(source.base, recorded_overrides(student)), download_weights)
     if download_weights:
         check_base(teacher, source.folder, student)
         warn_of_other_configuration(teacher, source.folder, student)

@@ -8,7 +8,7 @@ import json
 import tempfile
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from torch import nn
@@ -19,12 +19,13 @@ from pdmd.errors import UserError
 from pdmd.io.checksums import write_sums
 from pdmd.io.files import whole_folder
 from pdmd.teachers import PIPELINE, Compute, Teacher
-from pdmd.teachers.family import TeacherOptions
-from pdmd.teachers.load import load_with_options, save_student
+from pdmd.teachers.load import load_for_training, save_student
 from pdmd.teachers.sources.find import find_model
+from pdmd.teachers.sources.lora_files import Loras
 from pdmd.teachers.sources.model_files import CARD, SettingChange
 from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.run_layout import PROBE_FILE
+from pdmd.teachers.spec import ModelSpec
 from pdmd.train.data.batches import Batches
 from pdmd.train.data.sizes import size_settings
 from pdmd.train.networks import StateDict, first_experts
@@ -75,17 +76,21 @@ def teacher_of(
     teacher computes what its original pipeline does. With `for_sharding`, its networks stay on the CPU until the caller
     shards them.
     """
-    source = source or find_model(config.teacher)
-    options = TeacherOptions(
-        compute,
-        source.recorded_guidance or config.guidance_weights,
-        config.embeddings_folder,
-        config.lora_files,
-        config.teacher_lora_strength,
+    spec = teacher_spec(config, source or find_model(config.teacher))
+    return load_for_training(replace(spec, compute=compute, for_sharding=for_sharding), check_parity)
+
+
+def teacher_spec(config: Config, source: ModelSource) -> ModelSpec:
+    """Return the spec of a run's teacher, at the first of the run's resolutions."""
+    return ModelSpec.of(
+        source,
         size_settings(config, source)[0],
-        for_sharding=for_sharding,
+        compute=config.compute,
+        guidance=source.recorded_guidance or config.guidance_weights,
+        negative_prompt=config.negative_prompt,
+        own_loras=Loras(config.lora_files, config.teacher_lora_strength),
+        embeddings=config.embeddings_folder,
     )
-    return load_with_options(source, options, config.negative_prompt, check_parity)
 
 
 def teacher_for_inference(config: Config, source: ModelSource, device: str) -> Teacher:

@@ -33,6 +33,7 @@ from pdmd.teachers import Compute
 from pdmd.teachers.load import load_teacher
 from pdmd.teachers.sources.find import find_model
 from pdmd.teachers.sources.model_files import BOUNDARY_MARGIN, StudentFile, read_student
+from pdmd.teachers.spec import ModelSpec
 from pdmd.teachers.students import pipeline_students
 from pdmd.teachers.students.comfyui import workflow
 from pdmd.teachers.students.other_programs import other_programs
@@ -339,7 +340,7 @@ def test_a_large_student_is_exported_in_little_memory(tmp_path, monkeypatch, cap
     monkeypatch.setattr("pdmd.export.pipeline.MAX_SHARD_BYTES", 12_000)
     run = write_student(wan_folder, 2, tmp_path / "student", kind)
     source = find_model(str(run))
-    task = as_lora(source) if form == "lora" else as_pipeline(source, Compute())
+    task = as_lora(source) if form == "lora" else as_pipeline(ModelSpec.of(source))
     enable_progress_bar()  # as in a new process
     with Watched() as watched:
         export(str(run), tmp_path / "out", form)

@@ -95,7 +95,7 @@ def have(monkeypatch, **free: float) -> None:
 def test_too_little_memory_is_one_line_before_loading(wan_folder, monkeypatch, refused):
     size = sizes.find_size(str(wan_folder))
     assert size.parameters == sum(p.numel() for p in tiny_pipelines.wan_transformer().parameters())
-    monkeypatch.setattr("pdmd.train.task.load_with_options", lambda *_: pytest.fail("loaded"))
+    monkeypatch.setattr("pdmd.train.task.load_for_training", lambda *_: pytest.fail("loaded"))
     monkeypatch.setattr(machine, "free", lambda device: 1.0)
     assert re.search(r"needs about .* GB on device cpu.*no settings", refused("train", "--teacher", wan_folder))
 

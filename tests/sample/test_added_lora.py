@@ -219,7 +219,7 @@ def test_a_lora_that_would_count_twice_or_not_at_all_needs_a_strength(students, 
         source = find_model(str(model)).with_options(lora=files)
         with pytest.raises(UserError, match=f"{refusal}.*state a --lora-strength"):
             resolve(source, downloads=False)
-        assert resolve(source.with_options(lora_strength=1)).lora[-1] == files[-1]
+        assert resolve(source.with_options(lora_strength=1)).loras[-1] == files[-1]
 
 
 def test_other_distilled_models_warn_too_but_not_of_their_own_name(tiny, tmp_path, lines_about) -> None:

@@ -201,3 +201,17 @@ def test_it_refuses_the_negative_prompt_that_the_run_refuses(tmp_path, refused, 
     model = stock_pipelines.save(stock_pipelines.flux1, tmp_path / "flux")
     line = refused("bench", "--model", model, "--suite=diversity", "--negative-prompt=blurry", *dry_run)
     assert "samples without guidance" in line
+
+
+@pytest.mark.parametrize(
+    ("words", "cause"),
+    [
+        ("--model=FastWan --steps=2", "FastWan takes 3 steps"),
+        ("--model=sd --timesteps=900,500", "takes no timesteps"),
+        ("--model=pans --height=48", "makes samples of one size"),
+    ],
+)
+def test_it_refuses_the_settings_that_the_loaded_model_refuses(words, cause, in_models, refused) -> None:
+    bench = "bench", "--suite=diversity", *words.split()
+    (line,) = {refused(*bench), refused(*bench, "--dry-run")}
+    assert cause in line

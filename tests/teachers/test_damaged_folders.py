@@ -111,6 +111,10 @@ def adapter_beside_weights(model: Path) -> None:
     peft.get_peft_model(net, peft.LoraConfig(r=4, target_modules=["to_q"])).save_pretrained(model / "transformer")
 
 
+def lora_at_the_top(model: Path, name: str = "pytorch_lora_weights.safetensors") -> None:
+    write_lora(model / name, diffusers.WanTransformer3DModel.from_pretrained(model / "transformer"), "transformer")
+
+
 def without_vocabulary(class_name: str) -> Callable[[Path], None]:
     def damage(model: Path) -> None:
         (model / "tokenizer/tokenizer.json").unlink()
@@ -151,6 +155,7 @@ FAULTS = {
     "shards of .bin": ("wan2.1", shards_of_bin, "shards of .bin"),
     "adapter layers": ("wan2.1", adapter_layers, "layers of a LoRA adapter"),
     "an adapter beside the weights": ("wan2.1", adapter_beside_weights, "has a LoRA adapter"),
+    "a trainer's LoRA at the top": ("wan2.1", lora_at_the_top, "is a LoRA, which diffusers would ignore"),
     "T5 without words": ("wan2.1", without_vocabulary("T5Tokenizer"), NO_WORDS),
     "CLIP without words": ("wan2.1", without_vocabulary("CLIPTokenizer"), NO_WORDS),
     "Qwen without words": ("z-image", without_vocabulary("Qwen2Tokenizer"), NO_WORDS),
@@ -210,6 +215,35 @@ def test_two_equal_sets_are_compared_again_after_a_change(tiny, tmp_path) -> Non
         find_model(str(model))
 
 
+@pytest.mark.integration
+@pytest.mark.parametrize("lora", ["model/pytorch_lora_weights.safetensors", "sky_high.safetensors"])
+def test_every_command_takes_a_lora_that_the_user_names(lora, tiny, tmp_path, cli) -> None:
+    """A name that merely ends in "high" is no half of a pair, although this model has two transformers."""
+    model = shutil.copytree(tiny("wan2.2"), tmp_path / "model")
+    lora_at_the_top(model, f"../{lora}")
+    train = "train", "--teacher", model, "--method=trajectory", *TINY_OPTIONS, f"--set=teacher_lora={lora}"
+    assert cli(*train, "--dry-run") == 0
+    assert cli("bench", "--model", model, f"--lora={lora}", "--with-teacher", "--suite=diversity", "--dry-run") == 0
+    assert cli("sample", model, f"--lora={lora}", "--prompt=a red circle", "--steps=1") == 0
+    assert cli(*train, "--out=run") == 0
+    assert cli("export", "run", "whole") == 0
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize("change", [lora_at_the_top, added_tokens])
+def test_a_run_keeps_a_teacher_with_a_fault_that_has_done_no_harm(change, tiny, tmp_path, monkeypatch, cli) -> None:
+    model = shutil.copytree(tiny("wan2.1"), tmp_path / "model")
+    change(model)
+    with monkeypatch.context() as unchecked:
+        unchecked.setattr("pdmd.teachers.sources.find.check_vocabulary_sizes", lambda *arguments: None)
+        unchecked.setattr("pdmd.teachers.spec._check_lora_in_folder", lambda *arguments: None)
+        assert cli("train", "--teacher", model, "--method=trajectory", *TINY_OPTIONS, "--out=run") == 0
+    assert cli("train", "--out=run", "--resume", "--set=generator_steps=9", "--dry-run") == 0
+    assert cli("train", "--out=run", "--resume", "--set=generator_steps=9") == 0
+    assert cli("bench", "--model=run", "--with-teacher", "--suite=diversity", "--dry-run") == 0
+    assert cli("sample", "run", "--prompt=a red circle") == 0
+
+
 def same_weights_in_other_formats(model: Path) -> None:
     weights, others = load_file(model / WEIGHTS), fine_tuned(model / WEIGHTS)
     into_shards(model)
@@ -220,6 +254,7 @@ def same_weights_in_other_formats(model: Path) -> None:
     save_file({name: x.bfloat16() for name, x in weights.items()}, f"{stem}.bf16.safetensors")
     save_file(others, f"{stem}.non_ema.safetensors")  # as in Stable Diffusion 1.5
     (model / "transformer/openvino_model.bin").write_bytes(b"no pickle")  # as in SDXL
+    lora_at_the_top(model, "offset_example-lora_1.0.safetensors")  # likewise
 
 
 def classes_of_a_trainer(model: Path) -> None:

@@ -11,6 +11,7 @@ from pdmd.sample import load_source
 from pdmd.teachers.load import load_teacher
 from pdmd.teachers.load_pipeline import planned_teacher
 from pdmd.teachers.sources.find import find_planned
+from pdmd.teachers.spec import ModelSpec
 from pdmd.train.preparation import prepare
 from tests.support import tiny_pipelines
 from tests.support.short_settings import TINY
@@ -26,7 +27,7 @@ def like_14b(tmp_path_factory) -> Path:
 
 @pytest.mark.parametrize(("name", "shift"), [("wan2.2-i2v-a14b", 5), ("wan2.1-1.3b", 8)])
 def test_only_the_shift_for_480p_follows_the_size(name, shift):
-    assert planned_teacher(find_planned(name), LARGE).shift == shift
+    assert planned_teacher(ModelSpec.of(find_planned(name), LARGE)).shift == shift
 
 
 def test_the_shift_follows_a_new_size_unless_it_is_stated(like_14b):

@@ -29,7 +29,7 @@ from ...suites import DIVERSITY, load_prompts
 from .options import Options
 
 if TYPE_CHECKING:
-    from .dry_run.planned import PlannedModel
+    from pdmd.sample.without_weights import PlannedModel
 
 #: The network calls of a teacher's sample if its student does not record them: 40 steps with guidance.
 DEFAULT_TEACHER_CALLS = 80

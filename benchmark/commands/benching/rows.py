@@ -431,7 +431,7 @@ def _load(row: Row, compute: Compute, untrained: Options | None) -> list[Model]:
 
 def _plan_without_loading(row: Row, compute: Compute, untrained: Options | None) -> list[Any]:
     """Return what `_load` would return, but as the stand-ins of a dry run, which have no weights."""
-    from .dry_run.planned import plan_loaded, plan_model, with_untrained_rows
+    from .dry_run.stand_ins import plan_loaded, plan_model, with_untrained_rows
 
     source = row.source
     model = plan_loaded(source, source.model) if isinstance(source, InMemory) else plan_model(source, compute)

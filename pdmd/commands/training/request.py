@@ -82,10 +82,17 @@ class Job:
         settings may not change."""
         from pdmd.config import stated_settings
         from pdmd.config.run_record.changed_settings import changed_settings
-        from pdmd.config.run_record.run_config import stored_method
+        from pdmd.config.run_record.run_config import read_config, recorded_teacher, stored_method
 
         assert self.out
-        find = partial(self._find, find_planned)  # unlike find_model, it downloads nothing for a well-known model
+        folder = self.out
+
+        def find_as_recorded(name: str) -> ModelSource:
+            """Unlike `find_model`, this downloads nothing for a well-known model."""
+            _, content = read_config(folder, check_plan=False, teacher=name)
+            return find_planned(name, sha256=recorded_teacher(content).get("sha256"))
+
+        find = partial(self._find, find_as_recorded)
         stated = stated_settings(
             self.method, self.teacher_name, self.recipe, self.overrides, find, stored_method(self.out)
         )

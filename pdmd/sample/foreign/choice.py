@@ -22,7 +22,7 @@ from pdmd.sample.foreign.schedulers import is_plain_euler
 from pdmd.teachers.families.stock.arguments import GuidanceConvention, with_call_unpacked
 from pdmd.teachers.sources.kinds import pipeline_class
 from pdmd.teachers.sources.model_files import SETTINGS_FILE
-from pdmd.teachers.sources.model_source import SCHEDULER_CONFIG, ModelSource
+from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.public_students import FASTWAN, PublicStudent
 from pdmd.teachers.sources.sampling import EULER, LEVELS, Origin, SamplingSettings, split_keys, stated_by
 
@@ -73,9 +73,7 @@ def sampler_of(source: ModelSource, values: Mapping[str, Any], public: PublicStu
 
 def _has_solver_for_flows(source: ModelSource) -> bool:
     """Return whether a flow's own scheduler is a solver of higher order, such as Wan's UniPC."""
-    model = source.pipeline
-    config = model.planned.scheduler if model.planned else model.files.config(SCHEDULER_CONFIG)
-    return bool(config.get("use_flow_sigmas"))
+    return bool(source.pipeline.scheduler_config.get("use_flow_sigmas"))
 
 
 def _defaults_to_euler(source: ModelSource, values: Mapping[str, Any]) -> bool:
@@ -85,7 +83,7 @@ def _defaults_to_euler(source: ModelSource, values: Mapping[str, Any]) -> bool:
     pdmd's toy worlds, such as `sprites`, and a pipeline in SAME_AS_EULER whose settings have no `call` and no `image`.
     """
     files = source.pipeline.files
-    if not is_plain_euler(files.config(SCHEDULER_CONFIG)):
+    if not is_plain_euler(source.pipeline.scheduler_config):
         return False
     is_test_world = domain_of(values.get("domain", "")).is_world
     gives_same_samples = files.class_name in SAME_AS_EULER and not values.keys() & {"call", "image"}

@@ -25,8 +25,9 @@ from pdmd.media.pixels import as_pixels
 from pdmd.sample.stopwatch import WHOLE_SAMPLE, Stopwatch
 from pdmd.teachers import Compute, References
 from pdmd.teachers.interface import CONFIGURATION, Images
-from pdmd.teachers.sources.model_source import FUNCTION, ModelSource
+from pdmd.teachers.sources.model_source import FUNCTION
 from pdmd.teachers.sources.sampling import SamplingSettings
+from pdmd.teachers.spec import ModelSpec
 
 #: The frame rate of clips if the function states none.
 DEFAULT_FPS = 16
@@ -155,16 +156,16 @@ def of_function(make: Callable[..., Any], compute: Compute) -> FunctionModel:
     return FunctionModel(make, name, _settings_of(make, SamplingSettings()), compute, file)
 
 
-def load_function(source: ModelSource, requested: SamplingSettings, compute: Compute) -> FunctionModel:
+def load_function(spec: ModelSpec) -> FunctionModel:
     """Run the file of a source such as mine.py:make, and return the model of its function.
 
     Raises UserError if the file fails, or has no such function.
     """
-    file, function = source.folder, source.spec
+    file, function = spec.source.folder, spec.source.spec
     with keeping_directory(file):
         make = function_in(file, function)
         directory = Path.cwd()  # the file may have changed it
-    model = FunctionModel(make, f"{file.stem}-{function}", _settings_of(make, requested), compute, file)
+    model = FunctionModel(make, f"{file.stem}-{function}", _settings_of(make, spec.sampling), spec.compute, file)
     model.directory = directory_of_calls(file, directory)
     return model
 

@@ -142,9 +142,10 @@ def _batch_size(args: Sequence[Any], kwargs: Mapping[str, Any]) -> int:
 # The settings that a pipeline has accepted and then not followed
 
 
-def check_schedule(name: str, settings: SamplingSettings, schedule: Schedule, is_flow: bool) -> None:
+def check_schedule(name: str, pipeline: Any, settings: SamplingSettings, schedule: Schedule, is_flow: bool) -> None:
     """Raise UserError if the model `name` has not followed its stated noise levels or guidance."""
-    if difference := _timestep_difference(settings, schedule, is_flow) or _guidance_difference(settings, schedule):
+    difference = _timestep_difference(settings, schedule, is_flow) or _guidance_difference(pipeline, settings, schedule)
+    if difference:
         raise OptionError(f"{name} {difference}")
     if len(schedule.timesteps) < settings.steps:
         log_once_per_command(
@@ -175,14 +176,14 @@ def _timestep_difference(settings: SamplingSettings, schedule: Schedule, is_flow
     return ""
 
 
-def _guidance_difference(settings: SamplingSettings, schedule: Schedule) -> str:
+def _guidance_difference(pipeline: Any, settings: SamplingSettings, schedule: Schedule) -> str:
     """Describe a stated guidance that has no effect. Returns "" if all is well."""
     has_cfg = schedule.guidance == GuidanceKind.CFG
     if not uses_guidance(settings.guidance) or "guidance" not in settings.requested:
         return ""
     # A guidance-distilled network takes a scale as an input, which comes from the pipeline's `guidance_scale`. In a
     # pipeline that also has `true_cfg_scale`, the stated guidance goes there instead, and so misses that input.
-    sets_embedded_scale = GuidanceConvention.of(settings.pipeline_class).argument == "guidance_scale"
+    sets_embedded_scale = GuidanceConvention.of(type(pipeline)).argument == "guidance_scale"
     if has_cfg or (schedule.guidance == GuidanceKind.EMBEDDED and sets_embedded_scale):
         return ""
     return (

@@ -24,21 +24,20 @@ from pdmd.teachers.families.stock.arguments import noise_order_of
 from pdmd.teachers.interface import AS_PIPELINE, AS_PIXELS, AS_TOKENS
 from pdmd.teachers.load_pipeline import own_family
 from pdmd.teachers.sources.kinds import call_parameters, length_argument
-from pdmd.teachers.sources.model_source import ModelSource
-from pdmd.teachers.sources.sampling import SamplingSettings
+from pdmd.teachers.spec import ModelSpec
 
 
-def noise_order(source: ModelSource, requested: SamplingSettings, takes_image: bool) -> str:
+def noise_order(spec: ModelSpec, takes_image: bool) -> str:
     """Return the order of the noise that a pipeline starts from, which is usually the order of its students.
 
     The pipeline keeps its own order if that is requested, or if it mixes an image into its first latents.
     """
-    pipeline_type = requested.pipeline_class
+    pipeline_type = spec.pipeline_class
     # A pipeline with an argument for the length is image-to-video, and a pipeline with "strength" is img2img.
     mixes_image = takes_image and (length_argument(pipeline_type) or "strength" in call_parameters(pipeline_type))
-    if requested.get("noise") or mixes_image or not hasattr(pipeline_type, "prepare_latents"):
+    if spec.sampling.get("noise") or mixes_image or not hasattr(pipeline_type, "prepare_latents"):
         return AS_PIPELINE
-    family = own_family(source.pipeline, requested.teacher_settings)  # pdmd's class for this architecture, if any
+    family = own_family(spec.source.pipeline, spec.overrides)  # pdmd's class for this architecture, if any
     return family.noise_order if family else noise_order_of(pipeline_type)
 
 

@@ -1,13 +1,12 @@
 """Loads a diffusers pipeline that samples with its own loop, with the requested LoRAs, scheduler and guidance.
 
-`load_pipeline_model` gets the settings that the user or the model's files have requested, such
-as 4 steps. It fills in the rest from the pipeline's defaults, and returns a `PipelineModel`. On the way it collects the
-model's "identity": the checksums and options by which the benchmark decides whether stored samples can be reused.
+A `ModelSpec` has the settings that the user or the model's files have requested, such as 4 steps. `as_model` fills in
+the rest from the pipeline's defaults. It needs no weights, so a dry run gets the same settings and refusals from it.
 
 "Levels" are timesteps or sigmas that the settings list one by one.
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -35,13 +34,12 @@ from pdmd.sample.foreign.schedulers import (
     stops_at_last_sigma,
     with_levels,
 )
-from pdmd.teachers import Compute, check_device
+from pdmd.teachers import check_device
 from pdmd.teachers.adapters.fine_tune import identity_of, merge
 from pdmd.teachers.families.stock import arguments
 from pdmd.teachers.interface import CONFIGURATION
 from pdmd.teachers.load_pipeline import hide_bars
 from pdmd.teachers.sources.lora_files import lora_file
-from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder
 from pdmd.teachers.sources.published import with_overrides
 from pdmd.teachers.sources.sampling import (
@@ -50,50 +48,56 @@ from pdmd.teachers.sources.sampling import (
     SamplingSettings,
     uses_guidance,
 )
+from pdmd.teachers.spec import ModelSpec
 
 #: pdmd uses stated noise levels as they are. A model's identity says so if its scheduler would have shifted them.
 UNSHIFTED = {"levels": "as stated"}
 
 
-def load_pipeline_model(source: ModelSource, requested: SamplingSettings, compute: Compute) -> PipelineModel:
+def load_pipeline_model(spec: ModelSpec) -> PipelineModel:
     """Load a pipeline as a model.
 
     Raises UserError if the pipeline cannot be loaded, or if its scheduler cannot follow a setting.
     """
-    check_device(compute.device)
+    check_device(spec.compute.device)
     hide_bars()
+    source, requested = spec.source, spec.sampling
     name = Path(source.name).name
-    dtype = getattr(torch, compute.dtype)
-    lora_files = [str(lora_file(lora)) for lora in requested.lora]
-
-    # Read the weights, and complete the settings with the pipeline's defaults.
     files = source.pipeline.downloaded().files
-    pipeline, identity = _read_pipeline(files, requested.pipeline_class, dtype, source.name)
-    settings = _complete_settings(source, pipeline, requested)
-
-    # Give the pipeline its LoRAs, its scheduler and its guidance.
-    if lora_files:
-        merge(pipeline, denoisers(pipeline), lora_files, settings.lora_strength, name, settings)
-        identity["fine_tune"] = identity_of(lora_files, settings.lora_strength)
-    settings, scheduler_identity = _set_scheduler(pipeline, name, settings)
-    identity |= scheduler_identity | settings.in_effect("scheduler")
-    _set_guiders(pipeline, settings)
-
+    pipeline, weights = _read_pipeline(files, spec.pipeline_class, getattr(torch, spec.compute.dtype), source.name)
+    if lora_files := [str(lora_file(lora)) for lora in requested.lora]:
+        merge(pipeline, denoisers(pipeline), lora_files, requested.lora_strength, name, requested)
+        weights["fine_tune"] = identity_of(lora_files, requested.lora_strength)
+    model = as_model(pipeline, spec, weights)
     pipeline.set_progress_bar_config(disable=True)
-    move_to(pipeline, torch.device(compute.device), name)
+    move_to(pipeline, model.device, name)
     if any("audio" in part or "vocoder" in part for part in files.parts):
         log_once_per_command(f"{name} also makes sound, which pdmd neither saves nor measures")
-    return PipelineModel(pipeline, source, name, settings, compute, identity)
+    return model
 
 
-def _complete_settings(source: ModelSource, pipeline: Any, requested: SamplingSettings) -> SamplingSettings:
+def as_model(pipeline: Any, spec: ModelSpec, weights: Mapping[str, Any]) -> PipelineModel:
+    """Give a pipeline its scheduler and its guidance, and return it as a model with complete settings.
+
+    `weights` has the entries of the identity that describe the weights. Raises UserError if the scheduler cannot follow
+    a setting.
+    """
+    name = Path(spec.source.name).name
+    settings, scheduler_identity = _set_scheduler(pipeline, name, _complete_settings(spec, pipeline))
+    _set_guiders(pipeline, settings)
+    identity = {**weights, **scheduler_identity, **settings.in_effect("scheduler")}
+    return PipelineModel(pipeline, spec, name, settings, identity)
+
+
+def _complete_settings(spec: ModelSpec, pipeline: Any) -> SamplingSettings:
     """Return the requested settings, with the pipeline's defaults for whatever nobody has stated."""
+    requested = spec.sampling
     values = with_overrides(arguments.default_settings(pipeline), requested.pick(*KEYS_WITH_DEFAULTS)).stated
     if requested.get("sampler") == FastWanScheduler.__name__:
         values["shift"] = 0.0  # this scheduler has its own time shift
     if not uses_guidance(values["guidance"]):
         values["negative_prompt"] = ""
-    noise = noise_order(source, requested, takes_image=bool(values.get("image")))
+    noise = noise_order(spec, takes_image=bool(values.get("image")))
     return requested.completed(**values, sampler=requested.get("sampler") or type(pipeline).__name__, noise=noise)
 
 

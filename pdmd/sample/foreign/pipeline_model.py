@@ -33,7 +33,7 @@ from pdmd.sample.model import warn_of_shape
 from pdmd.sample.schedule import Schedule
 from pdmd.sample.settings_in_words import in_words
 from pdmd.sample.stopwatch import Stopwatch
-from pdmd.teachers import Compute, References
+from pdmd.teachers import References
 from pdmd.teachers.families.pipeline import LONGEST_PROMPT
 from pdmd.teachers.families.stock import arguments
 from pdmd.teachers.families.stock.prompts import takes_several_references
@@ -41,8 +41,8 @@ from pdmd.teachers.input_images import Images, each_image, only_image
 from pdmd.teachers.interface import AS_PIPELINE, TokenLimit
 from pdmd.teachers.prompt_text import pipeline_limits
 from pdmd.teachers.sources.kinds import call_parameters, length_argument
-from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.sampling import LEVELS, SamplingSettings
+from pdmd.teachers.spec import ModelSpec
 
 #: The names of the parts that denoise.
 DENOISER = re.compile(r"(.+_)?(unet|transformer)(_\d)?")
@@ -57,8 +57,7 @@ SPRINT_STEPS = 2
 class PipelineModel:
     """A loaded pipeline that generates samples with fixed settings.
 
-    source         the model's files, and where they came from
-    compute        the dtype and the device
+    spec           the model's files, its dtype and its device
     weights        the entries of the identity that describe the weights and the scheduler's options
     network_calls  the NFE of the last sample; None before the first, or if the pipeline has no U-Net or transformer
     schedule       the timesteps and guidance of the last sample; None likewise, or if the pipeline has no scheduler
@@ -67,10 +66,9 @@ class PipelineModel:
     """
 
     pipeline: Any
-    source: ModelSource
+    spec: ModelSpec
     name: str
     settings: SamplingSettings
-    compute: Compute
     weights: Mapping[str, Any]
     network_calls: int | None = None
     schedule: Schedule | None = None
@@ -82,6 +80,7 @@ class PipelineModel:
 
     def __post_init__(self) -> None:
         settings = self.settings
+        self.source, self.compute = self.spec.source, self.spec.compute
         self.levels = settings.in_effect(*LEVELS)  # the stated "timesteps" or "sigmas"; usually empty
         self.sampling = in_words(settings)
         self.noise_order = settings.noise or AS_PIPELINE  # how a seed's random numbers fill the latent (noise.py)
@@ -205,7 +204,7 @@ class PipelineModel:
         is_first = self.schedule is None
         self.network_calls, self.schedule = meter.calls or None, meter.schedule
         if is_first and self.schedule:
-            check_schedule(self.name, self.settings, self.schedule, is_flow(scheduler))
+            check_schedule(self.name, self.pipeline, self.settings, self.schedule, is_flow(scheduler))
 
     def _call(self, prompt: str, seed: int, frames: int | None, images: References | None, output_type: str) -> Any:
         """Call the pipeline for one sample, and return its first output. `output_type` is "np" or "latent"."""
@@ -261,8 +260,9 @@ class PipelineModel:
             call.setdefault("intermediate_timesteps", None)  # SANA-Sprint's default is only for its own two steps
         # Wan is given no more tokens than its tokenizer's limit, the length that it was trained with.
         is_wan = pipeline_type.__name__.startswith(("Wan", "FastWan"))
-        if is_wan and self.pipeline.tokenizer.model_max_length < LONGEST_PROMPT:
-            call.setdefault("max_sequence_length", self.pipeline.tokenizer.model_max_length)
+        tokenizer = self.pipeline.tokenizer if is_wan else None  # a dry run may have no files, and so no tokenizer
+        if tokenizer is not None and tokenizer.model_max_length < LONGEST_PROMPT:
+            call.setdefault("max_sequence_length", tokenizer.model_max_length)
         return call | {name: levels for name, levels in self.levels.items() if name in parameters}
 
     def _as_pil(self, images: References) -> Image.Image | list[Image.Image]:

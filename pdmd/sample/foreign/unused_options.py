@@ -10,18 +10,25 @@ from pdmd.teachers.sources.kinds import call_parameters, length_argument
 from pdmd.teachers.sources.model_files import SETTINGS_FILE
 from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.public_students import FASTWAN, PublicStudent
-from pdmd.teachers.sources.sampling import EULER, SamplingSettings, effective_shift, uses_guidance
+from pdmd.teachers.sources.sampling import EULER, LEVELS, SamplingSettings, effective_shift, uses_guidance
+from pdmd.teachers.spec import ModelSpec
 
 
-def check_pipeline(source: ModelSource, requested: SamplingSettings, public: PublicStudent | None) -> None:
+def check_pipeline(spec: ModelSpec, public: PublicStudent | None) -> None:
     """Raise UserError for the first requested setting that would have no effect."""
+    source, requested = spec.source, spec.sampling
     _check_steps(source, requested)
-    if "shift" in requested.sampling_only:
+    if "shift" in source.options:
         _check_shift(source, requested, public)
     if not source.teacher_of:  # a teacher has the settings of its student's training
         _check_embedded_guidance(source, requested)
     if requested.get("sampler") != EULER:
-        _check_arguments(source, requested)
+        _check_arguments(spec)
+    elif levels := " and ".join(requested.pick(*LEVELS)):
+        raise OptionError(
+            f"{source.name} has {levels}, which the scheduler {EULER} does not take; remove them, or name a scheduler "
+            "of diffusers, such as EulerDiscreteScheduler"
+        )
 
 
 def default_guidance(source: ModelSource, pipeline_type: Any) -> float:
@@ -74,9 +81,10 @@ def _check_embedded_guidance(source: ModelSource, requested: SamplingSettings) -
         )
 
 
-def _check_arguments(source: ModelSource, requested: SamplingSettings) -> None:
+def _check_arguments(spec: ModelSpec) -> None:
     """Check a pipeline that runs its own loop: its call must have an argument for each setting."""
-    name, pipeline_type = source.short_name, requested.pipeline_class
+    source, requested = spec.source, spec.sampling
+    name, pipeline_type = source.short_name, spec.pipeline_class
     if "prompt" not in call_parameters(pipeline_type):
         advice = "sample it with a function: --model mine.py:make"
         raise UserError(f"{name}, a {pipeline_type.__name__}, takes no prompt; {advice}")
@@ -88,7 +96,7 @@ def _check_arguments(source: ModelSource, requested: SamplingSettings) -> None:
         stated |= requested.pick("guidance")
     for key, value in stated.items():
         if value and key not in argument_names(pipeline_type):
-            where = "" if key in requested.sampling_only else f" of {SETTINGS_FILE}"
+            where = "" if key in source.options else f" of {SETTINGS_FILE}"
             setting = key.replace("_", " ")
             raise OptionError(f"{name}: {pipeline_type.__name__} takes no {setting}; leave it out{where}")
     if (requested.get("frames") or 1) > 1 and not length_argument(pipeline_type):

@@ -47,6 +47,8 @@ from pdmd.teachers.sources.lora_files import Loras, Strength, local_lora_file, l
 from pdmd.teachers.sources.model_files import Settings
 from pdmd.teachers.sources.recorded_loras import HEADER_ALPHAS, RecordedLoras
 
+#: The key with which a fine-tune's identity says that each file has its own copy of the denoiser.
+OWN_COPIES = "own_copies"
 #: A denoiser, or a list of the networks that descend from it, which all get its files.
 Denoiser = nn.Module | list[nn.Module]
 
@@ -305,7 +307,7 @@ def identity_of(
     if alphas:
         identity[HEADER_ALPHAS] = alphas
     if own_copies:
-        identity["own_copies"] = True
+        identity[OWN_COPIES] = True
     return identity
 
 

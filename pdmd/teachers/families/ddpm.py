@@ -29,10 +29,11 @@ from pdmd.flow import euler
 from pdmd.io.checksums import cached_sha256, json_sha256
 from pdmd.io.files import parse_json
 from pdmd.teachers.families.ddpm_schedule import CLIPPING_OPTIONS, Schedule, radius
-from pdmd.teachers.family import TeacherOptions
+from pdmd.teachers.family import refuse_conditions
 from pdmd.teachers.interface import CONFIGURATION, UNCONDITIONAL, Compute, Images, Lora, Prompts, Teacher, check_device
 from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.pipeline_folder import WEIGHT_SUFFIXES, read_table, unet_weights, variant_of
+from pdmd.teachers.spec import ModelSpec
 
 #: The most steps that a student can have. A saved student's scheduler has other timesteps than its teacher's, so the
 #: U-Net's time embedding is rewritten for them. That only works while their embeddings are linearly independent, so a
@@ -212,14 +213,15 @@ def _changed_options(configured_class: Any, config: Mapping[str, Any]) -> dict[s
 # Loading the teacher from its folder
 
 
-def load(source: ModelSource, options: TeacherOptions) -> Ddpm:
+def load(spec: ModelSpec) -> Ddpm:
     """Load the teacher from a folder or from the hub. Raises UserError if it cannot be loaded, or is a student."""
-    options.refuse_conditions(source.name)
+    refuse_conditions(spec)
+    source = spec.source
     with torch.device("meta"):  # check the configuration before the weights are downloaded
-        config = random_unet(_unet_folder(source, options.compute)).config
+        config = random_unet(_unet_folder(source, spec.compute)).config
     schedule = read_schedule(source.folder, max(image_size(config)))
     unet = read_unet(part_folder(source.downloaded().folder, "unet"))
-    return Ddpm(unet, schedule, source, options.compute)
+    return Ddpm(unet, schedule, source, spec.compute)
 
 
 def blank(source: ModelSource, compute: Compute) -> Ddpm:

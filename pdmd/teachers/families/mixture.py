@@ -30,10 +30,11 @@ from torch import Tensor, nn
 from pdmd.errors import UserError, explained
 from pdmd.io.checksums import check_sums
 from pdmd.plan import expert_at
-from pdmd.teachers.family import Family, TeacherOptions, copy_weights
+from pdmd.teachers.family import Family, copy_weights, refuse_conditions
 from pdmd.teachers.interface import MIXTURE, Compute, Images, Lora, Prompts, Teacher
 from pdmd.teachers.sources.model_files import STUDENT_FILE, StudentFile
 from pdmd.teachers.sources.model_source import ModelSource
+from pdmd.teachers.spec import ModelSpec
 
 #: The lower bound on the variance of x_t around a mode. It keeps the velocity of point masses finite near t = 0.
 SMALLEST_VARIANCE = 1e-8
@@ -227,11 +228,11 @@ class MLP(nn.Module):
 # Loading the teacher, and saving and loading its students
 
 
-def _load_teacher(source: ModelSource, options: TeacherOptions) -> Mixture:
-    if source.name != MIXTURE:
-        raise UserError(f"{source.name} is a student and only works at its own steps; give it as start_from")
-    options.refuse_conditions(source.name)
-    _check_compute(options.compute)
+def _load_teacher(spec: ModelSpec) -> Mixture:
+    if spec.source.name != MIXTURE:
+        raise UserError(f"{spec.source.name} is a student and only works at its own steps; give it as start_from")
+    refuse_conditions(spec)
+    _check_compute(spec.compute)
     return Mixture()
 
 
@@ -261,13 +262,14 @@ def _start_student(teacher: Mixture, source: ModelSource, net: nn.Module, level:
     """Give the new network `net` the weights of the expert that the student `source` uses at this noise level."""
     if not source.student:
         raise ValueError("it is not a student of such a teacher")
-    _, experts, _ = _load_student(source, Compute())
+    _, experts, _ = _load_student(ModelSpec(source))
     copy_weights(experts[expert_at(level, source.student.bounds)].state_dict(), net)
 
 
-def _load_student(source: ModelSource, compute: Compute) -> tuple[Teacher, list[nn.Module], dict[str, Any]]:
+def _load_student(spec: ModelSpec) -> tuple[Teacher, list[nn.Module], dict[str, Any]]:
     """Return a student's teacher, its experts and its identity. The teacher is rebuilt from student.json."""
-    _check_compute(compute)
+    _check_compute(spec.compute)
+    source = spec.source
     folder, student = source.folder, source.student
     assert student
     try:

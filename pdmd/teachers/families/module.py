@@ -40,9 +40,8 @@ from pdmd.teachers.families.module_fingerprint import (
     projections,
     weights_sha256,
 )
-from pdmd.teachers.family import TeacherOptions
 from pdmd.teachers.interface import MODULE, Compute, Images, Lora, Prompts, Teacher
-from pdmd.teachers.sources.model_source import ModelSource
+from pdmd.teachers.spec import ModelSpec
 
 #: The noise levels at which a module is tried before it is used: both ends of their range in training, and the middle.
 TRIED_LEVELS = (0.02, 1.0, 0.5)
@@ -370,11 +369,12 @@ def _as_clips(pixels: object, count: int, frames: int | None) -> Tensor:
     return fitting[0].expand(-1, -1, 3, -1, -1).movedim(2, -1)
 
 
-def load_teacher(source: ModelSource, options: TeacherOptions) -> ModuleTeacher:
+def load_teacher(spec: ModelSpec) -> ModuleTeacher:
+    source = spec.source
     assert source.module
-    if options.lora or options.settings or isinstance(options.guidance, Sequence):
+    if spec.loras or spec.overrides or isinstance(spec.guidance, Sequence):
         raise OptionError(f"{source.name} is a module, which takes no LoRA, no size and only one guidance")
-    guidance = source.module.guidance if options.guidance is None else options.guidance
-    negative_prompt = "" if options.guidance == 1 else source.module.negative_prompt
+    guidance = source.module.guidance if spec.guidance is None else spec.guidance
+    negative_prompt = "" if spec.guidance == 1 else source.module.negative_prompt
     model = replace(source.module, guidance=guidance, negative_prompt=negative_prompt)
-    return ModuleTeacher(model, options.compute, source.settings.get("domain", OPEN))
+    return ModuleTeacher(model, spec.compute, source.settings.get("domain", OPEN))

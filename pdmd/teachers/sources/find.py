@@ -37,6 +37,7 @@ from pdmd.teachers.sources.built_in import (
 )
 from pdmd.teachers.sources.download import small_files
 from pdmd.teachers.sources.folder_checks import check_parts, check_vocabulary_sizes, check_weights, check_whole
+from pdmd.teachers.sources.lora_files import TRAINERS_LORA_FILE
 from pdmd.teachers.sources.model_files import (
     PIN,
     SETTINGS_FILE,
@@ -110,7 +111,7 @@ def find_sampled(name: str, dry_run: bool = False) -> ModelSource:
     return find_model(name) if has_files else source
 
 
-def find_planned(name: str, pin: str = "") -> ModelSource:
+def find_planned(name: str, pin: str = "", sha256: object = None) -> ModelSource:
     """Resolve a name for a dry run or another estimate, which needs only the model's architecture.
 
     A published model is described by its entry in PUBLISHED, so nothing is downloaded. It may be named by its hub id or
@@ -123,7 +124,7 @@ def find_planned(name: str, pin: str = "") -> ModelSource:
     needs_stock_loop = "call" in overrides or "image" in overrides
     is_local_model = base in PUBLISHED and (Path(base) / INDEX).is_file()  # it wins over a short name, as in a real run
     if base not in published_keys or needs_stock_loop or is_local_model:
-        return find_model(name, pin)
+        return find_model(name, pin, sha256=sha256)
     blueprint = PUBLISHED[published_keys[base]].blueprint
     files = PipelineFolder(Path(base), (), {"_class_name": blueprint.pipeline})
     model = ModelSource(base, base, PIPELINE, files, planned=blueprint)
@@ -293,7 +294,10 @@ def _source_in_folder(name: str, spec: str, files: PipelineFolder) -> ModelSourc
         files, settings = ti2v.from_image(files), ti2v.other_settings(settings)
     if student and student.lora:
         student = _with_stated_size(student, settings)
-    return ModelSource(name, spec, kind, files, student, settings, sampling=stated_by(Origin.OWN_FILE, sampling))
+    source = ModelSource(name, spec, kind, files, student, settings, sampling=stated_by(Origin.OWN_FILE, sampling))
+    if files.index and kind == PIPELINE and not student and TRAINERS_LORA_FILE in files.names:
+        return replace(source, lora_in_folder=files.path / TRAINERS_LORA_FILE)
+    return source
 
 
 def _with_stated_size(student: StudentFile, settings: Mapping[str, Any]) -> StudentFile:

@@ -21,8 +21,9 @@ from pdmd.io.strict import Range
 
 #: A LoRA on the hub. The first group is owner/name or owner/name@revision, and the optional second is a file in it.
 HUB_LORA = re.compile(rf"({hub.WORD}/{hub.WORD}(?:@{hub.WORD})?)(?:/(.+\.safetensors))?", re.ASCII)
-#: The files that diffusers and PEFT save a LoRA in.
-USUAL_LORA_FILES = ("pytorch_lora_weights.safetensors", "adapter_model.safetensors")
+#: The files that diffusers' trainers and PEFT save a LoRA in.
+TRAINERS_LORA_FILE = "pytorch_lora_weights.safetensors"
+USUAL_LORA_FILES = (TRAINERS_LORA_FILE, "adapter_model.safetensors")
 #: File names that do not tell one LoRA from another.
 GENERAL_NAME = re.compile(r"pytorch_lora_weights|adapter_model|(high|low)_noise_model|expert_\d+")
 #: Advice on how to sample a student whose LoRA files cannot all be merged into its base model.

@@ -78,6 +78,7 @@ class ModelSource:
     find_base      for a LoRA student: returns its `base`, which is looked up once, and only if it is needed
     alias_of       for an alias: the model that its pdmd.json names as `base`. An alias always counts as a teacher
     planned        for a dry run of a published model, which has no files: the model's architecture
+    lora_in_folder a trainer's LoRA at the top of a pipeline's folder, unless the pipeline is meant without it
     module         for the kind MODULE: the FlowModel. A student has its teacher's FlowModel here
     """
 
@@ -96,6 +97,7 @@ class ModelSource:
     teacher_of: ModelSource | None = None
     checkpoint: Path | None = None
     module: FlowModel | None = None
+    lora_in_folder: Path | None = None
     moved_teacher: MovedTeacher | None = None
     recorded_loras: RecordedLoras | None = None
     recorded_guidance: float | None = None
@@ -173,12 +175,16 @@ class ModelSource:
         return diffusers_class is not None and length_argument(diffusers_class) is None
 
     @property
+    def scheduler_config(self) -> dict[str, Any]:
+        return self.planned.scheduler if self.planned else self.files.config(SCHEDULER_CONFIG)
+
+    @property
     def predicts_noise(self) -> bool:
         """Whether its pipeline is a variance-preserving model, such as Stable Diffusion, and not a flow."""
         if self.folder.is_file():  # a checkpoint in a single file is always Stable Diffusion
             return True
         _, scheduler = self.files.parts.get("scheduler", ("", ""))
-        return is_variance_preserving(scheduler, self.files.config(SCHEDULER_CONFIG))
+        return is_variance_preserving(scheduler, self.scheduler_config)
 
     @property
     def is_distilled(self) -> bool:
@@ -265,8 +271,9 @@ class ModelSource:
         return replace(self, files=ti2v.from_image(self.files), alias_of=self.alias_of and self.alias_of.from_image())
 
     def as_recorded(self, recorded: Mapping[str, Any]) -> ModelSource:
-        """Return a teacher as a run or a student has `recorded` it. Only TI2V-5B changes, if it took an image."""
-        return self.from_image() if ti2v.took_image(recorded) else self
+        """Return a teacher as a run or a student has `recorded` it, which says whether TI2V-5B took an image."""
+        teacher = replace(self, lora_in_folder=None)  # the training has chosen its LoRAs
+        return teacher.from_image() if ti2v.took_image(recorded) else teacher
 
     @property
     def user_settings(self) -> dict[str, Any]:

@@ -10,15 +10,15 @@ decides which origin wins.
 The end of the file converts the command line's options for sizes and timesteps.
 """
 
-from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass, field, fields, replace
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, fields, replace
 from enum import StrEnum
 from itertools import pairwise
 from typing import Any
 
 from pdmd.errors import UserError, check_number
 from pdmd.teachers.interface import GUIDANCE_OFF, Guidance
-from pdmd.teachers.sources.lora_files import Loras, Strength
+from pdmd.teachers.sources.lora_files import Strength
 from pdmd.teachers.sources.model_files import Settings
 
 #: The `scheduler` that stands for pdmd's own Euler steps, with which it samples a teacher in training.
@@ -65,18 +65,6 @@ class SamplingSettings(Settings):
 
     requested         the keys of the settings that some origin has requested. The others are the model's defaults
     history           each origin with all that it has stated, also if it lost. The strongest origin is last
-
-    `resolve` adds what follows from the settings:
-
-    teacher_settings  the keys of a pdmd.json that replace the model's own. They hold for training too, so a teacher is
-                      built with them
-    sampling_only     the requested keys that hold only for sampling, such as that of --guidance
-    pipeline_class    the class of a diffusers pipeline; None for other models, and if diffusers lacks the class
-    boundaries        if the LoRA files are a student's "experts", which each take some of its steps: the noise levels
-                      between them
-    copies_denoiser   whether those experts share one denoiser, so that each needs a copy of it
-    own_loras         the LoRAs that make the model what it is, such as a student's experts or a teacher's fine-tune
-    added_loras       the other LoRAs, which go on top of a student or its teacher
     """
 
     domain: str = "open"
@@ -99,14 +87,6 @@ class SamplingSettings(Settings):
     requested: tuple[str, ...] = ()
     history: tuple[tuple[str, Mapping[str, Any]], ...] = ()
 
-    teacher_settings: Mapping[str, Any] = field(default_factory=dict)
-    sampling_only: Collection[str] = ()
-    pipeline_class: Any = None
-    boundaries: Sequence[float] = ()
-    copies_denoiser: bool = False
-    own_loras: Loras = field(default_factory=Loras)
-    added_loras: Loras = field(default_factory=Loras)
-
     def __or__(self, stronger: SamplingSettings) -> SamplingSettings:
         """Return these settings with the `stronger` ones on top. The LoRAs of both are kept."""
         values = self.values | stronger.values
@@ -126,10 +106,6 @@ class SamplingSettings(Settings):
     def pick(self, *keys: str) -> dict[str, Any]:
         """Return those of these settings that were requested."""
         return {key: getattr(self, key) for key in keys if key in self.requested}
-
-    def pick_sampling_only(self, *keys: str) -> dict[str, Any]:
-        """Return those of these settings that were requested only for sampling, and so are no `teacher_settings`."""
-        return self.pick(*(key for key in keys if key in self.sampling_only))
 
     def in_effect(self, *keys: str) -> dict[str, Any]:
         """Return these settings, whether requested or defaults, without those that are None."""

@@ -24,11 +24,12 @@ from pdmd.io.files import identity_without_path
 from pdmd.plan import expert_at
 from pdmd.teachers.families.ddpm import Ddpm, check_compute, load, read_schedule, read_unet
 from pdmd.teachers.families.ddpm_schedule import Schedule
-from pdmd.teachers.family import Family, TeacherOptions, copy_weights, student_identity
-from pdmd.teachers.interface import Compute, Teacher
+from pdmd.teachers.family import Family, copy_weights, student_identity
+from pdmd.teachers.interface import Teacher
 from pdmd.teachers.sources.licence import licence_in
 from pdmd.teachers.sources.model_files import CARD, StudentFile, pin_record
 from pdmd.teachers.sources.model_source import ModelSource
+from pdmd.teachers.spec import ModelSpec
 from pdmd.teachers.students.model_card import public_name, unconditional_card
 from pdmd.teachers.students.publishing import clean_configurations
 
@@ -95,11 +96,12 @@ def _write_index(to: Path) -> None:
     (to / "model_index.json").write_text(json.dumps(index, indent=2) + "\n")
 
 
-def load_student(source: ModelSource, compute: Compute) -> tuple[Teacher, list[nn.Module], dict[str, Any]]:
+def load_student(spec: ModelSpec) -> tuple[Teacher, list[nn.Module], dict[str, Any]]:
     """Load a student. Returns the `Ddpm` that runs it, its experts, and its identity."""
+    source = spec.source
     assert source.student
     folder = source.folder
-    compute = replace(compute, checkpointing=False)
+    compute = replace(spec.compute, checkpointing=False)
     check_compute(source.name, compute)
     experts = [read_unet(folder / name) for name in expert_names(source.student.expert_count)]
     runner = Ddpm(experts[0], read_schedule(folder, None), source, compute)
@@ -120,7 +122,7 @@ def start_student(teacher: Ddpm, source: ModelSource, net: nn.Module, level: flo
         unet = read_unet(source.folder / name)
         retime(unet, schedule.timesteps(levels), teacher.schedule.timesteps(levels))
     else:
-        other = load(source, TeacherOptions(Compute()))
+        other = load(ModelSpec(source))
         _check_prediction(other.schedule, teacher)
         if not np.array_equal(other.schedule.levels.round(3), teacher.schedule.levels.round(3)):
             raise ValueError("it has another noise schedule; start from a model with the teacher's betas")

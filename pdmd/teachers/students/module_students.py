@@ -21,12 +21,13 @@ from pdmd.errors import UserError, explained, warn
 from pdmd.plan import expert_at
 from pdmd.teachers.families.module import ModuleTeacher, load_teacher
 from pdmd.teachers.families.module_fingerprint import COMPILED, FINGERPRINT
-from pdmd.teachers.family import Family, TeacherOptions, copy_weights, student_identity
-from pdmd.teachers.interface import MODULE, Compute, Teacher
+from pdmd.teachers.family import Family, copy_weights, student_identity
+from pdmd.teachers.interface import MODULE, Teacher
 from pdmd.teachers.sources.model_files import STUDENT_FILE, StudentFile
 from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.pipeline_folder import read_table
 from pdmd.teachers.sources.run_layout import run_of_checkpoint
+from pdmd.teachers.spec import ModelSpec
 from pdmd.upgrade.identities import identities_of
 
 #: The file in a student's folder that describes each sampling step, so that code without pdmd can run the student.
@@ -64,13 +65,14 @@ def _start_student(teacher: ModuleTeacher, source: ModelSource, net: nn.Module, 
     _load_expert(source.folder, expert_at(level, source.student.bounds), net)
 
 
-def _load_student(source: ModelSource, compute: Compute) -> tuple[Teacher, list[nn.Module], dict[str, Any]]:
+def _load_student(spec: ModelSpec) -> tuple[Teacher, list[nn.Module], dict[str, Any]]:
     """Return a student's teacher, its experts and its identity.
 
     Raises UserError if the student was distilled from other weights than the module has now.
     """
+    source = spec.source
     assert source.student
-    teacher = load_teacher(source, TeacherOptions(compute))
+    teacher = load_teacher(spec)
     recorded = source.student.teacher.get("sha256")
     if all(identity["sha256"] != recorded for identity in identities_of(teacher)):
         raise UserError(f"{source.name} is the student of other weights than {teacher.name} has; give its own teacher")

@@ -6,6 +6,7 @@ from pdmd.errors import visible, warn
 from pdmd.io.modes import ordinary_modes
 from pdmd.teachers.interface import Guidance
 from pdmd.teachers.sources.sampling import uses_guidance
+from pdmd.teachers.spec import ModelSpec
 from pdmd.train.memory.machine import HOUR, SHORT_RUN_FLOPS, duration, speed
 from pdmd.train.memory.sizes import Size, read_size
 
@@ -60,8 +61,7 @@ def _size_of(model: Any) -> Size | None:
 
     # Other models are sampled by their own pipeline. Some of them run fine although their sizes cannot be read, so
     # `read_size` gets a function that drops its warning.
-    if source := getattr(model, "source", None):
-        settings = model.settings
-        changes = {**settings.teacher_settings, **settings.pick_sampling_only("guidance", "height", "width")}
-        return read_size(source, lambda reason: None, changes)
+    spec = getattr(model, "spec", None)
+    if isinstance(spec, ModelSpec):
+        return read_size(spec.source, lambda reason: None, spec.sampled_overrides)
     return None

@@ -35,10 +35,11 @@ from pdmd.teachers.sources.name_checks import check_name
 from pdmd.teachers.sources.run_layout import names_checkpoint
 from pdmd.train.data.batches import frame_counts, teachers_at_sizes
 from pdmd.train.data.prompt_images import ImageFiles, check_aspect_ratio
-from pdmd.train.data.sizes import has_own_code, size_settings
+from pdmd.train.data.sizes import has_own_code
 from pdmd.train.data.training_prompts import prompts_of
 from pdmd.train.preparing.experts import on_teachers_experts
 from pdmd.train.students.training_teacher import with_loras_of_start
+from pdmd.train.task import teacher_spec
 
 if TYPE_CHECKING:  # it loads diffusers
     from pdmd.teachers.families.pipeline import PipelineTeacher
@@ -174,9 +175,7 @@ def _teacher_without_weights(source: ModelSource, config: Config) -> PipelineTea
     """Return a run's pipeline as a teacher without weights, with the run's first size and its guidance."""
     from pdmd.teachers.load_pipeline import planned_teacher  # loads diffusers
 
-    guidance = {} if config.guidance_weights is None else {"guidance": config.guidance_weights}
-    first_size = size_settings(config, source)[0]
-    return planned_teacher(source, first_size | guidance)
+    return planned_teacher(teacher_spec(config, source))
 
 
 def _check_compute(source: ModelSource, config: Config, teacher: PipelineTeacher) -> None:

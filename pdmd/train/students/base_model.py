@@ -32,4 +32,6 @@ def base_of(source: ModelSource) -> ModelSource:
     if public_student:
         sampling |= public_student.sampling.only("prompt_suffix")
     sampling |= source.sampling.only("prompt_suffix", "noise", *SIZE_KEYS)
-    return replace(base, student=None, alias_of=base, teacher_settings=overrides, sampling=sampling)
+    return replace(
+        base, student=None, alias_of=base, lora_in_folder=None, teacher_settings=overrides, sampling=sampling
+    )

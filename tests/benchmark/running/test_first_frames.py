@@ -8,7 +8,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from pdmd.benchmark.commands.benching.dry_run.planned import plan_model
+from pdmd.benchmark.commands.benching.dry_run.stand_ins import plan_model
 from pdmd.benchmark.generating.generation import Generation
 from pdmd.benchmark.results import schema
 from pdmd.benchmark.run import Request, run_suite

@@ -36,6 +36,7 @@ from pdmd.teachers.families.pipeline import LONGEST_PROMPT, PipelineTeacher
 from pdmd.teachers.sources.find import find_planned
 from pdmd.teachers.sources.published import PUBLISHED, QWEN25_VL_7B
 from pdmd.teachers.sources.sampling import SamplingSettings
+from pdmd.teachers.spec import ModelSpec
 from pdmd.train.memory.sizes import build_encoder
 from tests.gpu_test.blank import blank_teacher
 from tests.support.published_networks import musiq_shapes
@@ -112,10 +113,12 @@ def pipeline(name: str, size: float) -> float:
         teacher.pipeline.set_progress_bar_config(disable=True)
         convert_for_autoencoder(teacher.pipeline, torch.bfloat16)
         move_to(teacher.pipeline, GPU, name)
-        requested = SamplingSettings(steps=STEPS, requested=("steps",), pipeline_class=type(teacher.pipeline))
+        requested = SamplingSettings(steps=STEPS, requested=("steps",))
         settings = requested.completed(**teacher.settings.stated | requested.values, sampler="its own")
         with mock.patch("pdmd.sample.foreign.pipeline_model.check_schedule"):  # simulated timesteps have no values
-            generate_one_batch(PipelineModel(teacher.pipeline, find_planned(name), name, settings, COMPUTE, {}))
+            generate_one_batch(
+                PipelineModel(teacher.pipeline, ModelSpec(find_planned(name), COMPUTE), name, settings, {})
+            )
     return meter.peak
 
 

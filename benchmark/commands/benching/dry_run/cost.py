@@ -21,6 +21,7 @@ from rich.text import Text
 
 from pdmd.errors import listed, visible
 from pdmd.io.console.terminal import print_for_people
+from pdmd.sample.without_weights import PlannedModel
 from pdmd.train.memory.machine import (
     GPU,
     GPUS,
@@ -46,7 +47,6 @@ from ....suites import Suite, load_prompts
 from ..options import Options
 from .downloads import Download, downloads, planned_networks
 from .existing import existing_samples
-from .planned import PlannedModel
 
 #: What a table shows for a value that a dry run cannot know.
 UNKNOWN = "?"

@@ -8,6 +8,7 @@ files are. A source may be an alias, which is a folder with only settings for an
 from collections.abc import Sequence
 from dataclasses import dataclass
 
+from pdmd.sample.without_weights import PlannedModel
 from pdmd.teachers.sources.lora_files import local_lora_file
 from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.train.memory.advice import download_bytes
@@ -20,7 +21,6 @@ from ....judging.gate_files import read_gates
 from ....running.like_base import with_weights_of_base
 from ....running.networks import chosen_networks
 from ....running.request import Request
-from .planned import PlannedModel
 
 #: The bytes of the units in which the networks of the metrics state their sizes.
 UNITS = {"MB": GB / 1000, "GB": GB}
@@ -56,7 +56,7 @@ def _model_downloads(model: PlannedModel) -> list[Download]:
         source = source.base.without_alias
     if source.needs_download:
         needed.append(_pipeline_download(source.spec, model.architecture))
-    return needed + [_unsized_download(lora) for lora in model.requested.lora if local_lora_file(lora) is None]
+    return needed + [_unsized_download(lora) for lora in model.spec.loras if local_lora_file(lora) is None]
 
 
 def planned_networks(request: Request, device: str) -> list[str]:

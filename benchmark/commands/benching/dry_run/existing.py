@@ -18,13 +18,13 @@ from typing import Any
 from pdmd.errors import UserError, note
 from pdmd.io.records import Difference, differences
 from pdmd.media import read_video
+from pdmd.sample.without_weights import PlannedModel
 from pdmd.teachers.adapters.fine_tune import added_identity, identity_of
-from pdmd.teachers.families.stock.arguments import argument_names
 from pdmd.teachers.sources.lora_files import local_lora_file
 from pdmd.teachers.sources.model_files import PIN
 from pdmd.teachers.sources.model_source import other_checksums_of
 from pdmd.teachers.sources.pipeline_folder import OTHER_FILES, changed_files
-from pdmd.teachers.sources.sampling import LEVELS, uses_guidance
+from pdmd.teachers.sources.sampling import uses_guidance
 
 from ....generating.earlier import MANIFESTS, folders_with_samples, listed, record_in, way_back
 from ....generating.generation import Generation
@@ -33,11 +33,6 @@ from ....running.batch_size import fits
 from ....running.first_frames import named_files, with_first_frames
 from ....running.request import Request
 from ....samples.manifest import Sample, is_file, read_manifest
-from ....upgrade.samples import has_shifted_levels
-from .planned import PlannedModel
-
-#: The arguments that pdmd may add to a pipeline's call, besides those that stand for a setting.
-ADDED_ARGUMENTS = ("guidance_scale_2", "intermediate_timesteps", "max_sequence_length", *LEVELS)
 
 
 def existing_samples(generation: Generation, model: PlannedModel, request: Request) -> Counter[str] | None:
@@ -57,7 +52,7 @@ def existing_samples(generation: Generation, model: PlannedModel, request: Reque
     # Take the first folder whose samples fit the planned model.
     for folder in folders:
         record = record_in(folder)
-        if record is None or _other_settings(record, model) or _has_shifted_levels(record, model):
+        if record is None or _other_settings(record, model):
             continue
         if changed_files(record.get(OTHER_FILES), other_checksums_of(model)):
             continue
@@ -108,12 +103,6 @@ def _samples_in(folder: Path, generation: Generation) -> list[Sample]:
     return [sample for key, sample in samples.items() if key in wanted and is_file(folder, sample.file)]
 
 
-def _has_shifted_levels(record: Mapping[str, Any], model: PlannedModel) -> bool:
-    """Return whether the samples were made at other noise levels, although their settings are the same."""
-    states_noise_levels = any(model.identity.get(key) for key in LEVELS)
-    return states_noise_levels and has_shifted_levels(record) and not model.source.pipeline.predicts_noise
-
-
 def _other_settings(record: Mapping[str, Any], model: PlannedModel) -> list[Difference]:
     """Return the sampling settings in which the planned model differs from `record`, a generation.json."""
     recorded = dict(record["model"])
@@ -125,10 +114,6 @@ def _other_settings(record: Mapping[str, Any], model: PlannedModel) -> list[Diff
     # the loaded pipeline, which a dry run cannot do. So compare the settings that were stated for it instead.
     if recorded.get("family") == "stock":
         recorded |= {key: recorded.get("settings", {}).get(key) for key in ("shift", "call")}
-    # "call" has the user's own arguments for the pipeline. The record also has those that pdmd adds, so remove them.
-    if "call" in expected:
-        added = {*argument_names(model.requested.pipeline_class).values(), *ADDED_ARGUMENTS} - expected["call"].keys()
-        recorded["call"] = {name: value for name, value in (recorded.get("call") or {}).items() if name not in added}
     for identity in recorded, expected:
         identity["negative_prompt"] = (identity.get("negative_prompt") or "").strip()
         if not uses_guidance(identity.get("guidance", 1)):  # without CFG, the negative prompt has no effect
@@ -159,19 +144,19 @@ def _has_weights(identity: Mapping[str, Any], model: PlannedModel) -> bool:
     """Return whether a recorded identity has the checksums of the model's weights and of its LoRAs. Files that are not
     on this machine cannot be checked, and count as different."""
     source = model.source.without_alias
-    requested = model.requested
-    loras = [local_lora_file(name) for name in requested.lora]
+    spec = model.spec
+    loras = [local_lora_file(name) for name in spec.loras]
     lacks_local_files = source.planned or source.needs_download or None in loras
     if lacks_local_files or identity.get("sha256") != source.files.sha256:
         return False
 
     # An identity has the LoRAs that are put on top of a model under "added_lora", and a teacher's own LoRAs under
     # "fine_tune". The round trip through JSON turns tuples into lists, as in the record.
-    if identity.get("added_lora") != json.loads(json.dumps(added_identity(requested.added_loras))):
+    if identity.get("added_lora") != json.loads(json.dumps(added_identity(spec.added_loras))):
         return False
     if identity["kind"] == "student":
         return True
-    own, recorded = requested.own_loras, model.source.recorded_loras
+    own, recorded = spec.own_loras, model.source.recorded_loras
     files = [str(local_lora_file(name)) for name in own.files]
-    fine_tune = identity_of(files, own.strength, requested.copies_denoiser, recorded) if files else None
+    fine_tune = identity_of(files, own.strength, spec.copies_denoiser, recorded) if files else None
     return bool(identity.get("fine_tune") == json.loads(json.dumps(fine_tune)))

@@ -5,11 +5,11 @@ from collections.abc import Sequence
 from pdmd.errors import visible
 from pdmd.io.prompt_files.prompt_file import count
 from pdmd.sample.settings_in_words import guidance_in_words, size_of_samples
+from pdmd.sample.without_weights import PlannedModel
 from pdmd.train.memory.machine import GB, read_gpus
 from pdmd.train.memory.sizes import Size
 
 from ....suites import Suite
-from .planned import PlannedModel
 
 
 def plan_lines(models: Sequence[PlannedModel], suites: Sequence[Suite], dtype: str) -> list[str]:
