@@ -23,7 +23,7 @@ from .evidence import Basis, Loss, MeasuredGate, Outcome, SpeedGate, UnmeasuredG
 from .gate_files import NON_INFERIOR, NOT_WORSE, Gate, Gates
 from .paired_values import MIN_PROMPTS, PairedValues
 from .scales import Difference, Ratio, RatioOfMeans
-from .sensitivity import Sensitivity
+from .sensitivity import with_sensitivity
 
 REASONS = {FAILED: "the loss is shown to exceed the margin", UNDECIDED: "the loss may exceed the margin", PASSED: ""}
 
@@ -128,27 +128,6 @@ def losses_of(paired: PairedValues, tails: tuple[float, float]) -> list[Loss]:
             loss = replace(loss, interval=scale.interval(tails))
         losses.append(loss)
     return losses
-
-
-def with_sensitivity(outcome: MeasuredGate, paired: PairedValues, tails: tuple[float, float]) -> MeasuredGate:
-    """Return the outcome with its bound and the numbers from sensitivity.py, if its worst loss has an interval."""
-    worst = outcome.losses[0]
-    if worst.interval is None:
-        return outcome
-    sensitivity = Sensitivity(worst.loss, worst.interval, *tails, outcome.margin, paired.scale.name, paired.direction)
-    if outcome.require == NON_INFERIOR:
-        p, unchanged = sensitivity.p_against_beyond_margin, sensitivity.chance_that_unchanged_passes
-        return replace(outcome, bound=worst.interval.high, level=1 - tails[1], adjusted=p, unchanged=unchanged)
-    needed = sensitivity.prompts_needed(len(paired.base), is_over_seeds=paired.clips is not None)
-    return replace(
-        outcome,
-        bound=worst.interval.low,
-        level=1 - tails[0],
-        adjusted=sensitivity.p_against_within_margin,
-        detectable=sensitivity.detectable_loss,
-        power=sensitivity.power,
-        needed=needed if outcome.status == UNDECIDED else None,
-    )
 
 
 def may_fail_later(outcome: Outcome) -> bool:

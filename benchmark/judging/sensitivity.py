@@ -6,122 +6,87 @@ standard error behind one of these ends, and applies the textbook formula for a 
 """
 
 import math
-from dataclasses import dataclass
+from dataclasses import replace
 
 from scipy.special import ndtr as normal_cdf
 from scipy.special import ndtri as normal_quantile
 
-from ..stats import ROUNDING, Interval
-from .evidence import POWER
+from ..stats import ROUNDING
+from .checks import UNDECIDED
+from .evidence import POWER, MeasuredGate
+from .gate_files import NON_INFERIOR
+from .paired_values import PairedValues
 from .scales import MAX_GAIN, Ratio, RisingRatio
 
 #: The power that advice plans for. It exceeds POWER, because the estimate is rough and every loss has to be decided.
 ADVISED_POWER = 0.95
 
 
-@dataclass(frozen=True)
-class Sensitivity:
-    """The normal approximation to the confidence interval of one loss. Ratios are approximated as logarithms.
+def with_sensitivity(outcome: MeasuredGate, paired: PairedValues, tails: tuple[float, float]) -> MeasuredGate:
+    """Return the outcome with the numbers about its worst loss, which `Outcome` explains, if that has an interval.
 
-    `lower_tail` and `upper_tail` are the chances that the true loss lies below and above the interval. On the scale
-    "ratio", a loss is a share of the base.
+    `tails` are the chances that the true loss lies below and above the interval.
     """
+    interval = outcome.losses[0].interval
+    if interval is None:
+        return outcome
 
-    loss: float
-    interval: Interval
-    lower_tail: float
-    upper_tail: float
-    margin: float
-    scale: str
-    direction: str = "higher"
+    # The normal approximation. The interval may be asymmetric, so each end has its own standard error.
+    loss, margin = _on_normal_scale(outcome.losses[0].loss, paired), _on_normal_scale(outcome.margin, paired)
+    lower_tail, upper_tail = tails
+    lower_z, upper_z = -float(normal_quantile(lower_tail)), -float(normal_quantile(upper_tail))
+    lower_error = max(ROUNDING, abs(_on_normal_scale(interval.low, paired) - loss) / lower_z)
+    upper_error = max(ROUNDING, abs(_on_normal_scale(interval.high, paired) - loss) / upper_z)
 
-    @property
-    def p_against_within_margin(self) -> float:
-        """The p-value of "the loss is within the margin", adjusted for multiple tests.
+    if outcome.require == NON_INFERIOR:  # the upper end decides
+        p = float(normal_cdf((loss - margin) / upper_error))
+        unchanged = float(normal_cdf(margin / upper_error - upper_z))
+        return replace(outcome, bound=interval.high, level=1 - upper_tail, adjusted=p, unchanged=unchanged)
 
-        The upper tail is the whole error rate. For the lower tail, that rate has been split among all losses that can
-        fail the comparison. So the ratio of the tails is Bonferroni's factor.
-        """
-        p = normal_cdf(-self._loss_minus_margin / self._lower_standard_error)
-        return min(1.0, float(p) * self.upper_tail / self.lower_tail)
+    # The upper tail is the whole error rate. For the lower tail, that rate has been split among all losses that can
+    # fail the comparison. So the ratio of the tails is Bonferroni's factor.
+    adjusted = min(1.0, float(normal_cdf((margin - loss) / lower_error)) * upper_tail / lower_tail)
+    power = float(normal_cdf(margin / lower_error - lower_z))
+    detectable = margin + lower_error * (float(normal_quantile(POWER)) + lower_z)
+    if paired.scale.name == Ratio.name:  # back from the logarithm
+        detectable = (Ratio if paired.direction == "higher" else RisingRatio).as_loss(detectable)
 
-    @property
-    def p_against_beyond_margin(self) -> float:
-        """The p-value of "the loss exceeds the margin"."""
-        return float(normal_cdf(self._loss_minus_margin / self._upper_standard_error))
-
-    @property
-    def detectable_loss(self) -> float:
-        """The smallest true loss that fails a not-worse gate with the probability POWER."""
-        standard_errors_beyond = float(normal_quantile(POWER)) + _critical_z(self.lower_tail)
-        drop = self._on_normal_scale(self.margin) + self._lower_standard_error * standard_errors_beyond
-        if self.scale != Ratio.name:
-            return drop
-        return Ratio.as_loss(drop) if self.direction == "higher" else RisingRatio.as_loss(drop)
-
-    @property
-    def power(self) -> float:
-        """The probability that a loss of twice the margin fails a not-worse gate."""
-        z_of_margin = self._on_normal_scale(self.margin) / self._lower_standard_error
-        return float(normal_cdf(z_of_margin - _critical_z(self.lower_tail)))
-
-    @property
-    def chance_that_unchanged_passes(self) -> float:
-        """The probability that an unchanged model, whose true loss is 0, passes the gate."""
-        z_of_margin = self._on_normal_scale(self.margin) / self._upper_standard_error
-        return float(normal_cdf(z_of_margin - _critical_z(self.upper_tail)))
-
-    def prompts_needed(self, prompt_count: int, is_over_seeds: bool = False) -> int:
-        """Return about how many prompts would decide the gate with the probability ADVISED_POWER.
-
-        The answer is at least twice the present `prompt_count`. A loss that is very close to the margin would need
-        endless prompts, so it counts as half a margin away.
-
-        An interval over seeds is narrow enough to show that a loss really is that close. The estimate is then taken as
-        it is, and the probability is POWER.
-        """
-        if self._loss_minus_margin > 0:  # the gate is heading for a failure, which the lower end decides
-            standard_error, tail = self._lower_standard_error, self.lower_tail
-        else:
-            standard_error, tail = self._upper_standard_error, self.upper_tail
-        if is_over_seeds:
-            least_distance, power = ROUNDING, POWER
-        else:
-            least_distance, power = self._on_normal_scale(self.margin) / 2, ADVISED_POWER
-        distance = max(abs(self._loss_minus_margin), least_distance)
-        # The standard error falls with the square root of the number of prompts, which has to grow by this factor.
-        growth = (standard_error * (normal_quantile(power) + _critical_z(tail)) / distance) ** 2
-        return math.ceil(prompt_count * max(2.0, growth))
-
-    @property
-    def _loss_minus_margin(self) -> float:
-        return self._on_normal_scale(self.loss) - self._on_normal_scale(self.margin)
-
-    @property
-    def _lower_standard_error(self) -> float:
-        return self._standard_error(self.interval.low, self.lower_tail)
-
-    @property
-    def _upper_standard_error(self) -> float:
-        return self._standard_error(self.interval.high, self.upper_tail)
-
-    def _standard_error(self, end: float, tail: float) -> float:
-        """Return the standard error that would put an end of the interval at `end`. The interval may be asymmetric, so
-        each end has its own."""
-        distance = abs(self._on_normal_scale(end) - self._on_normal_scale(self.loss))
-        return max(ROUNDING, distance / _critical_z(tail))
-
-    def _on_normal_scale(self, loss: float) -> float:
-        """Return a loss on the scale on which it is taken to be normal.
-
-        A difference stays as it is, and a share of the base becomes a log ratio. For example, if higher values are
-        better, a loss of 0.2 becomes -log(0.8).
-        """
-        if self.scale != Ratio.name:
-            return loss
-        sign = -1 if self.direction == "higher" else 1
-        return sign * math.log(max(1 + sign * loss, 1 / MAX_GAIN))
+    needed = None
+    if outcome.status == UNDECIDED:
+        error, z = (lower_error, lower_z) if loss > margin else (upper_error, upper_z)  # the end that would decide
+        needed = _prompts_needed(paired, abs(loss - margin), margin, error, z)
+    return replace(
+        outcome,
+        bound=interval.low,
+        level=1 - lower_tail,
+        adjusted=adjusted,
+        detectable=detectable,
+        power=power,
+        needed=needed,
+    )
 
 
-def _critical_z(tail: float) -> float:
-    return -float(normal_quantile(tail))
+def _on_normal_scale(loss: float, paired: PairedValues) -> float:
+    """Return a loss on the scale on which it is taken to be normal.
+
+    A difference stays as it is, and a share of the base becomes a log ratio. For example, if higher values are better,
+    a loss of 0.2 becomes -log(0.8).
+    """
+    if paired.scale.name != Ratio.name:
+        return loss
+    sign = -1 if paired.direction == "higher" else 1
+    return sign * math.log(max(1 + sign * loss, 1 / MAX_GAIN))
+
+
+def _prompts_needed(paired: PairedValues, distance: float, margin: float, standard_error: float, z: float) -> int:
+    """Return about how many prompts would decide a gate whose loss lies at this `distance` from its margin. The answer
+    is at least twice the present number.
+
+    A loss that is very close to the margin would need endless prompts, so it counts as half a margin away. An interval
+    over seeds is narrow enough to show that a loss really is that close, so there the estimate is taken as it is.
+    """
+    is_over_seeds = paired.clips is not None
+    least_distance, power = (ROUNDING, POWER) if is_over_seeds else (margin / 2, ADVISED_POWER)
+    # The standard error falls with the square root of the number of prompts, which has to grow by this factor.
+    growth = (standard_error * (normal_quantile(power) + z) / max(distance, least_distance)) ** 2
+    return math.ceil(len(paired.base) * max(2.0, growth))

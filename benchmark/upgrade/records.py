@@ -61,8 +61,11 @@ def _measured(
     record = measured_record(metric.name, definition, metric.estimator, estimators, code)
     if not judging:  # nothing is known about the code of a user's metric
         return replace(record, code=None).as_json()
-    stored_code = (provenance.get("user_metric_code") or {}).get(metric.name) if record.is_custom else None
-    return {**record.as_json(), **judging, **({} if stored_code is None else {"code": stored_code})}
+    fields = {**record.as_json(), **judging}  # the stored scale and largest margin replace today's
+    stored_codes = provenance.get("user_metric_code") or {}
+    if record.is_custom and metric.name in stored_codes:
+        fields["code"] = stored_codes[metric.name]
+    return fields
 
 
 def _missing(metric: str, provenance: Mapping[str, Any]) -> MetricRecord:

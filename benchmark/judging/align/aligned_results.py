@@ -28,8 +28,7 @@ from ...artefacts.slow_drift import moves_visibly
 from ...metric_record import MetricRecord, missing_record
 from ...metrics.table import CONTENT, SUBJECT_MOTION, parse_name, spec
 from ...results import signatures
-from ...results.saved import LEADING_COLUMNS, Key, SavedResult, key_of
-from ...results.schema import maker_of, media_folder
+from ...results.saved import Key, SavedResult, key_of
 from ...results.stored_user_metrics import NAME_THE_PROMPTS, advice_to_measure_again, lacked_prompts
 from ...samples.black import MIN_REMAINING, is_black_image
 from ...samples.frame_format import format_of, how_to_match, nearly
@@ -39,6 +38,7 @@ from ...samples.rounds import is_large_motion_suite
 from ..gate_files import SMALL_FRAMES
 from .comparability import Cause, Comparability, compare_records
 from .pair_checks import format_pairs, formats_of
+from .same_files import have_same_files, is_same_model
 
 #: Reads a sample's signature by the sample's sha256. It returns None if the signature is not stored.
 ReadSignature = Callable[[str], Signature | None]
@@ -310,25 +310,7 @@ class AlignedResults:
 
     @cached_property
     def same_files(self) -> bool:
-        """Whether both results were measured on the same files.
-
-        Usually the checksums decide. If a result has none, all values that both results have must be equal.
-        """
-        base, student = self.rows
-        if self.student.result.round and self.base.by_prompt.keys() == self.student.by_prompt.keys():
-            # --until-decided may have stopped the student before it reached all of the base's seeds.
-            base = {key: row for key, row in base.items() if key in student}
-        if not base or base.keys() != student.keys():
-            return False
-        rows = [*base.values(), *student.values()]
-        if all(row.get("sha256") for row in rows):
-            return all(base[key]["sha256"] == student[key]["sha256"] for key in base)
-        base_columns, student_columns = rows[0].keys(), rows[-1].keys()
-        measured_columns = (base_columns & student_columns) - {*LEADING_COLUMNS, "why", "sha256", "problems"}
-        for key in base:
-            if any(base[key][column] != student[key][column] for column in measured_columns):
-                return False
-        return self.base.prompts == self.student.prompts
+        return have_same_files(self.base, self.student)
 
     @property
     def is_unchanged(self) -> bool:
@@ -337,14 +319,15 @@ class AlignedResults:
         Equal files are expected if the baseline's own model was measured again. They are a mistake if a student has the
         files of another model, such as its teacher.
         """
-        return self.same_files and self.base.result.is_baseline and _is_same_model(self.base, self.student)
+        return self.same_files and self.base.result.is_baseline and is_same_model(self.base, self.student)
 
     # Which metrics can be compared
 
     def comparability(self, metric: str) -> Comparability:
         """Return whether a metric can be judged, and if not, why."""
         student = self.student.record(metric)
-        if student.status not in ("measured", "unusable", "lost") and spec(metric).network in self.waived_networks:
+        may_lack_network = student.status not in ("measured", "unusable", "lost")
+        if may_lack_network and spec(metric).network in self.waived_networks:  # the comparison itself may waive it
             student = replace(student, status="waived")
         return compare_records(metric, self.base.record(metric), student)
 
@@ -353,10 +336,8 @@ class AlignedResults:
 
     def is_subject_motion(self, metric: str) -> bool:
         """Return whether this is pdmd's own metric of the subject's motion, and both sides have it."""
-        is_built_in = (
-            parse_name(metric).quantity == SUBJECT_MOTION and self.student.record(metric).defined_by != "option"
-        )
-        return is_built_in and self.both_have(metric)
+        is_from_option = self.student.record(metric).defined_by == "option"
+        return parse_name(metric).quantity == SUBJECT_MOTION and self.both_have(metric) and not is_from_option
 
     def definition(self, metric: str) -> MetricRecord:
         """Return the record whose `scale` and `max_margin` apply: the student's, the base's, or else today's."""
@@ -379,23 +360,6 @@ class AlignedResults:
         if self.is_subject_motion(metric):
             return NO_SUBJECT
         return "too few samples" if metric in CONTENT and self.both_have(metric) else ""
-
-
-def _is_same_model(base: SavedResult, student: SavedResult) -> bool:
-    """Return whether two results with the same files are meant to come from one model.
-
-    Any two of pdmd's students count as one model, because a student may be trained again under any name. For another
-    tool's samples only the folder is known, so the folders must agree. Any other model must have the same name, weights
-    and LoRAs.
-    """
-    base_model, student_model = maker_of(base.result), maker_of(student.result)
-    if base_model.get("kind") == student_model.get("kind") == "student":
-        return True
-    base_folder, student_folder = media_folder(base.result, base.path), media_folder(student.result, student.path)
-    if base_folder and student_folder:
-        return base_folder.resolve() == student_folder.resolve()
-    keys = "kind", "name", "sha256", "fine_tune", "added_lora"
-    return all(base_model.get(key) == student_model.get(key) for key in keys)
 
 
 def _readable(rows: Mapping[Key, ItemRow]) -> dict[Key, ItemRow]:

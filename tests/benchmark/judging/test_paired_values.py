@@ -7,9 +7,10 @@ import pytest
 
 from pdmd.benchmark.judging.changes import BETTER, SAME, WORSE, verdict_on_loss
 from pdmd.benchmark.judging.checks import UNDECIDED
+from pdmd.benchmark.judging.gate_files import Gate
+from pdmd.benchmark.judging.gates import decide_gate
 from pdmd.benchmark.judging.paired_values import PairedValues
 from pdmd.benchmark.judging.scales import FLOW_FLOOR, Difference, MeanShare, Ratio, Share, scale_of
-from pdmd.benchmark.judging.sensitivity import Sensitivity
 from pdmd.benchmark.stats import Interval
 
 RNG = np.random.default_rng(0)
@@ -64,8 +65,8 @@ def test_a_detectable_loss_fails_about_four_times_in_five() -> None:
     def drawn(loss: float) -> Difference:
         return Difference(rng.normal(loss, 0.1, 30), np.zeros(30))
 
-    seen = [drawn(0) for _ in range(30)]
-    detectable = np.mean([Sensitivity(x.loss, x.interval(tails), *tails, margin, x.name).detectable_loss for x in seen])
+    seen = [PairedValues("lpips", "higher", drawn(0).first, np.zeros(30)) for _ in range(30)]
+    detectable = np.mean([decide_gate(Gate("lpips", margin), values, tails, True).detectable for values in seen])
     assert np.mean([drawn(detectable).interval(tails).low > margin for _ in range(300)]) == pytest.approx(0.8, abs=0.08)
 
 
