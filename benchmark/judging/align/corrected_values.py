@@ -19,7 +19,6 @@ from ..paired_values import PairedValues
 
 #: The user is also shown the uncorrected figure if the corrections move it by more than this share.
 LARGE_MOVE = 0.1
-ONE_POINT = 0.01
 ROUNDING = 1e-9  # a value that changes by a smaller share has not been touched
 BASIS_WORDS = {Basis.TYPICAL: " in the typical prompt", Basis.AT_EQUAL_CONTRAST: " at equal contrast"}
 ON_FLOOR = "a clip or a subject that nearly stands still counts with the least visible motion"
@@ -74,7 +73,7 @@ def notes_on_moved_figures(all_values: Sequence[PairedValues]) -> dict[str, str]
         moved = [basis for basis in uncorrected if _is_large_move(uncorrected[basis], judged.get(basis))]
         shown = moved[:1]  # the usual basis comes first
         # Tables show both models' mean flows, so a reader would notice even a small move of their ratio.
-        if Basis.MEAN in uncorrected and abs(uncorrected[Basis.MEAN] - judged.get(Basis.MEAN, 0)) >= ONE_POINT:
+        if Basis.MEAN in uncorrected and _percent(uncorrected[Basis.MEAN]) != _percent(judged.get(Basis.MEAN, 0)):
             shown = list(dict.fromkeys([Basis.MEAN, *shown]))
         for basis in shown:
             figure = f"{_percent(uncorrected[basis])} of the base's {plain_title(values.metric)}"

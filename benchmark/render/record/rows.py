@@ -26,8 +26,6 @@ from ..wording.shares import as_quoted, main_change
 HEAD = "metric", "base", "student", "change", "allowed", "verdict"
 NO_CLEAR_LOSS = "no clear loss"  # the verdict of an undecided secondary gate, which does not count
 TONE_DECIMALS = 3
-#: A change follows from two means if their own relative change is this close to it, which is half a percentage point.
-MEANS_TOLERANCE = 0.005
 
 
 @dataclass(frozen=True)
@@ -117,15 +115,15 @@ def _figure_row(change: Change, figure: Figure, comparison: Comparison) -> Row:
     if lacks_prompts:
         title_parts.append(counted(figure.n, "prompts" if comparison.has_prompts else "groups"))
 
-    # The values of motion are corrected pair by pair before they are judged, as for noise. If that hardly changes the
-    # mean flow, its row has the `measured_means`, which other tables show too. The other figures of motion get no
-    # means, since the base's mean would differ from student to student.
+    # The values of motion are corrected pair by pair before they are judged, as for noise. The mean flow's row has the
+    # `measured_means`, which other tables show too, if they give the same printed change. The other figures of motion
+    # get no means, since the base's mean would differ from student to student.
     means: tuple[float, float] | None = figure.base, figure.student
     if change.measured_means and figure.basis is not Basis.MEAN:
         means = None
     elif change.measured_means:
         base, student = change.measured_means
-        if base > 0 and abs(student / base - 1 - figure.change) <= MEANS_TOLERANCE:
+        if base > 0 and amount(student / base - 1, change.scale) == amount(figure.change, change.scale):
             means = base, student
         elif not lacks_prompts:
             title_parts.append("corrected")

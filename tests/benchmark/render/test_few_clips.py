@@ -107,9 +107,9 @@ def test_the_change_of_the_mean_flow_follows_from_the_means_beside_it(model: tup
     """Corrections, as for noise, moved the change to +3 % beside means that gave +7 %."""
     comparison = published(*model)
     row = rows_of(comparison)[0]
-    assert row.means[1] / row.means[0] - 1 == pytest.approx(row.change, abs=0.005)
+    assert row.means[1] / row.means[0] - 1 == pytest.approx(row.change, rel=0.05)  # it has two digits
     stored = [saved.result.metric(row.metric).value for saved in (comparison.results.base, comparison.results.student)]
-    if abs(stored[1] / stored[0] - 1 - row.change) >= 0.01:
+    if abs(stored[1] / stored[0] - 1 - row.change) > 0.01:
         assert row.title != "optical flow (DIS), mean"
         assert any(f"it would have {100 * stored[1] / stored[0]:.0f} % of" in note for note in comparison.notes)
 
