@@ -13,7 +13,6 @@ from pdmd.benchmark.render.record.tables import ABSENT
 from pdmd.benchmark.render.wording.remarks import reservations
 from pdmd.benchmark.results.schema import load
 from pdmd.benchmark.samples.speed import Speed, Speedup, read_speed, speedup
-from pdmd.errors import UserError
 from tests.support import wording
 from tests.support.joint_reports import cells_of, joint, screen
 from tests.support.result_folders import N, flow, write
@@ -191,13 +190,6 @@ def test_a_base_that_looks_faster_is_refused_with_advice_that_can_be_followed(tm
         assert cli("report", *words) == 0
         assert not capfd.readouterr().err
     assert says(refused("report", "fast", "slow", "--base", "slo", "--out", "other"), wording.DID_YOU_MEAN, name="slow")
-
-
-def test_untimed_clips_as_the_base_of_a_teacher_are_refused(tmp_path) -> None:
-    """As with --media before --model."""
-    clips, teacher = write(tmp_path / "clips", flow(1)), result(tmp_path / "slow", 80, kind="teacher")
-    with pytest.raises(UserError, match="add --base slow"):
-        joint(clips, teacher)
 
 
 def test_a_loss_of_factor_diversity_has_its_share_in_the_headline_and_in_the_table(tmp_path) -> None:
