@@ -11,6 +11,7 @@ from pdmd.errors import listed, suggest
 from ..artefacts.faults import names_of_counts
 from ..features.known_weights import alternative_in
 from ..metrics.table import BACKS_UP, LIKENESS, UNKNOWN_METRIC, compares_seeds, plain_title, spec, title
+from ..samples.frame_format import is_readable
 from ..suites import SUITES
 from .align.aligned_results import AlignedResults
 from .align.comparability import Cause
@@ -104,7 +105,7 @@ def _lenient_lpips(results: AlignedResults, outcomes: Sequence[Outcome]) -> Iter
 def _prompts_without_base(results: AlignedResults) -> Iterator[Caveat]:
     """Yield a caveat for the student's prompts that have no readable sample in the base."""
     base, student = results.base.by_prompt, results.student.by_prompt
-    unpaired = [prompt for prompt in student if all(row["frames"] == "0" for row in base.get(prompt, ()))]
+    unpaired = [prompt for prompt in student if not any(map(is_readable, base.get(prompt, ())))]
     if unpaired:
         units = results.base.result.units
         yield Caveat(f"{len(unpaired)} of {len(student)} {units} were not judged", "the base lacks them")

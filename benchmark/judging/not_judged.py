@@ -15,6 +15,7 @@ from ..metrics.table import TOPICS, compares_seeds, plain_title, spec
 from ..results.saved import SavedResult, bench_command
 from ..results.schema import STATISTICS
 from ..results.stale import why_stale
+from ..samples.frame_format import is_readable
 from ..samples.manifest import MAX_DAMAGED_SHARE
 from ..stats import ROUNDING
 from ..suites import DIVERSITY, FIRST_FRAMES, MOTION
@@ -100,10 +101,10 @@ def _unreadable_in_base(results: AlignedResults) -> Iterator[Check]:
     """Yield a check if the base has unreadable samples, whose partners could not be judged. Another tool's files may be
     odd, so a few of them are tolerated, and so are those that are unreadable on both sides."""
     base, student = results.rows
-    unreadable = [key for key, row in base.items() if row["frames"] == "0"]
+    unreadable = [key for key, row in base.items() if not is_readable(row)]
     tolerated = 0.0
     if results.base.is_from_another_tool:
-        unreadable = [key for key in unreadable if key not in student or student[key]["frames"] != "0"]
+        unreadable = [key for key in unreadable if key not in student or is_readable(student[key])]
         tolerated = MAX_DAMAGED_SHARE * len(base) + ROUNDING
     if len(unreadable) > tolerated:
         text = f"{len(unreadable)} of the base's {len(base)} {results.sample_noun} cannot be read"

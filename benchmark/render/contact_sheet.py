@@ -18,6 +18,7 @@ from pdmd.media import path_inside, read_through, write_png
 
 from ..metrics.table import METRICS, TOPICS, spec, title
 from ..results.saved import SavedResult
+from ..samples.frame_format import is_readable
 from ..samples.preview import evenly, preview_of
 from .formats.markdown_text import escape
 
@@ -80,7 +81,7 @@ def _worst_prompts_first(saved: SavedResult, metric: str) -> list[Mapping[str, s
 
     Prompts with an unreadable sample, or without a value, are left out.
     """
-    unreadable = {item["id"] for item in saved.items if item["frames"] == "0"}
+    unreadable = {item["id"] for item in saved.items if not is_readable(item)}
     prompts = [prompt for prompt in saved.prompts if prompt["id"] not in unreadable]
     if not metric:
         return prompts

@@ -31,7 +31,7 @@ from ...results import signatures
 from ...results.saved import Key, SavedResult, key_of
 from ...results.stored_user_metrics import NAME_THE_PROMPTS, advice_to_measure_again, lacked_prompts
 from ...samples.black import MIN_REMAINING, is_black_image
-from ...samples.frame_format import format_of, how_to_match, nearly
+from ...samples.frame_format import format_of, how_to_match, is_readable, nearly
 from ...samples.manifest import grouped
 from ...samples.matching.pairing import JointTable, without_common_seed
 from ...samples.rounds import is_large_motion_suite
@@ -242,8 +242,7 @@ class AlignedResults:
     @cached_property
     def sample_noun(self) -> str:
         """The word for the samples in messages: "images" or "clips"."""
-        rows = *self.base.items, *self.student.items
-        return "images" if all(row["frames"] in ("0", "1") for row in rows) else "clips"
+        return "clips" if self.base.has_clips or self.student.has_clips else "images"
 
     @property
     def has_seeds(self) -> bool:
@@ -363,7 +362,7 @@ class AlignedResults:
 
 
 def _readable(rows: Mapping[Key, ItemRow]) -> dict[Key, ItemRow]:
-    return {key: row for key, row in rows.items() if row["frames"] != "0"}
+    return {key: row for key, row in rows.items() if is_readable(row)}
 
 
 def _with_partners(

@@ -18,6 +18,7 @@ from pdmd.errors import UserError
 from ...metrics.table import spec
 from ...results.saved import SavedResult
 from ...results.schema import STATISTICS, Result
+from ...samples.frame_format import is_readable
 from ...scoring.blank_frames import GUARD_VERSION
 from ...scoring.cache import STATISTICS_VERSION
 from .aligned_results import AlignedResults
@@ -82,7 +83,7 @@ def _check_samples(saved: SavedResult) -> None:
     """Raise UserError unless the files that a result has measured are still there. CI often fills a baseline's folder
     with each new model's samples, so their names prove nothing."""
     for row in saved.items:
-        if row["frames"] == "0":  # it could not be read
+        if not is_readable(row):
             continue
         # Without a checksum, only the files in the result's own folder are trusted to be unchanged.
         can_be_verified = row.get("sha256") or saved.home == saved.path.parent

@@ -24,7 +24,7 @@ from ...metrics.table import parse_name, plain_title, spec
 from ...results.judging import names_of_user_metrics
 from ...results.saved import SavedResult
 from ...results.schema import RECORDS, STATISTICS, Missing
-from ...samples.frame_format import size_of
+from ...samples.frame_format import is_readable, size_of
 from ...samples.sample_folder import SampleFolder
 from ...score import one_pass
 from ...scoring.cache import STATISTICS_VERSION
@@ -92,7 +92,7 @@ def _folder_of(saved: SavedResult) -> SampleFolder:
     result = saved.result
     sizes = {}
     if result.made.model.downscaled_to:
-        sizes = {row["file"]: size_of(row) for row in saved.items if row["frames"] != "0"}
+        sizes = {row["file"]: size_of(row) for row in saved.items if is_readable(row)}
     return SampleFolder(
         path=saved.home,
         suite=result.suite,
@@ -141,7 +141,7 @@ def _with_values(saved: SavedResult, scores: Sequence[PromptScore], names: Seque
     items_by_file = {item.file: item for score in scores for item in score.items}
     rows = [dict(row) for row in saved.items]
     for row in rows:
-        if row["frames"] == "0":
+        if not is_readable(row):
             continue
         item = items_by_file[row["file"]]
         if not item.frames:

@@ -16,6 +16,7 @@ from pdmd.errors import listed
 from ...metrics.table import spec
 from ...results.saved import Key, SavedResult
 from ...results.values import Values
+from ...samples.frame_format import is_readable
 from ...samples.manifest import MAX_DAMAGED_SHARE
 from .aligned_results import AlignedResults
 
@@ -87,5 +88,5 @@ def _lost_samples(results: AlignedResults, saved: SavedResult, key: Key) -> int:
     if len(prompt_rows) < len(other.by_prompt.get(prompt, ())):
         return 0
     rows = [row for row in prompt_rows if seed in ("", row["seed"])]
-    has_unreadable = any(row["frames"] == "0" for row in rows)  # an unreadable file is recorded with 0 frames
+    has_unreadable = not all(map(is_readable, rows))
     return 0 if has_unreadable else len(rows)

@@ -20,6 +20,7 @@ from pdmd.media import path_inside
 from pdmd.media.kinds import check_file
 
 from ...results.saved import SavedResult
+from ...samples.frame_format import is_readable
 from ...samples.preview import SMALL
 from ..formats.embedded_media import MEDIA_BYTES, clip_preview, image_preview, playable
 from ..formats.markup import data_uri, relative_url
@@ -99,7 +100,7 @@ class TileMaker:
         try:
             path = path_inside(saved.home, row["file"])
             check_file(path)
-            if row["frames"] == "0":
+            if not is_readable(row):
                 return Tile(row, problem=f"{row['file']} cannot be read")
             tile = Tile(
                 row,

@@ -13,6 +13,7 @@ from ...artefacts.detectors import Samples
 from ...artefacts.faults import BLANK, FAULTS, STATIC, TOTAL_FAILURES, detectors, find_artefacts
 from ...judging.comparison import Comparison
 from ...results.saved import SavedResult
+from ...samples.frame_format import is_readable
 from ..wording.causes import is_only_a_guess
 
 
@@ -44,7 +45,7 @@ class Artefact:
 def artefacts_of(saved: SavedResult) -> list[Artefact]:
     """Return each artefact that some of a result's samples have, as far as that can be seen without a base."""
     # The rows of items.csv whose samples could be read, and have the thumbnail ("look") that detectors need.
-    rows = [row for row in saved.built_in_rows if row["frames"] != "0" and row.get("look")]
+    rows = [row for row in saved.built_in_rows if is_readable(row) and row.get("look")]
     if not rows:
         return []
     samples = Samples(rows, rows)  # detectors take pairs, so each sample is paired with itself
@@ -114,4 +115,4 @@ def lines_on_ruined_clips(artefacts: Sequence[Artefact], saved: SavedResult) -> 
 
 def sample_noun(saved: SavedResult) -> str:
     """Return "clips" if any sample has several frames, and "images" otherwise."""
-    return "clips" if any(row["frames"] not in ("0", "1") for row in saved.items) else "images"
+    return "clips" if saved.has_clips else "images"

@@ -20,6 +20,7 @@ from ...judging.checks import FAILED, PASSED, UNDECIDED, word
 from ...judging.comparison import Comparison
 from ...judging.evidence import Basis, Check, MissingSamples, UnmeasuredGate
 from ...metrics.table import FLOW, PICTURES_ALIKE, SHARPNESS, SUBJECT_MOTION, parse_name
+from ...samples.frame_format import is_readable
 from .causes import (
     baseline_suffix,
     cause_of,
@@ -195,7 +196,7 @@ def _headline_of_pass(comparison: Comparison, scope: str) -> Headline:
 
     # Unreadable files are always named, even if they are too few for the count of missing samples.
     rows = results.student.items
-    unreadable = [row["file"] for row in rows if row["frames"] == "0"]
+    unreadable = [row["file"] for row in rows if not is_readable(row)]
     if unreadable and MISSING not in comparison.statuses:
         shown.insert(0, f"{len(unreadable)} of {len(rows)} {results.sample_noun} cannot be read ({listed(unreadable)})")
     return Headline(PASSED, scope, finding, ", and ".join(shown))
