@@ -12,15 +12,8 @@ from pdmd.teachers.sources.download import check_own_files
 from pdmd.teachers.sources.lora_files import short_name
 from pdmd.teachers.sources.model_files import SETTINGS_FILE
 from pdmd.teachers.sources.model_source import SIZE_KEYS, ModelSource
-from pdmd.teachers.sources.public_students import (
-    is_named_as_few_step_lora,
-)
-from pdmd.teachers.sources.sampling import (
-    LEVELS,
-    SAMPLING_KEYS,
-    SamplingSettings,
-    uses_guidance,
-)
+from pdmd.teachers.sources.public_students import is_named_as_few_step_lora
+from pdmd.teachers.sources.sampling import LEVELS, SAMPLING_KEYS, SamplingSettings, uses_guidance
 from pdmd.teachers.spec import ModelSpec
 
 #: A LoRA that is sampled without guidance in at most this many steps is taken for a few-step LoRA.

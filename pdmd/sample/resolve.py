@@ -41,18 +41,8 @@ from pdmd.teachers.frame_rate import frame_rate_warning
 from pdmd.teachers.interface import PIPELINE, Compute
 from pdmd.teachers.sources.lora_files import Loras, lora_file
 from pdmd.teachers.sources.model_source import FUNCTION, SIZE_KEYS, ModelSource
-from pdmd.teachers.sources.public_students import (
-    PublicStudent,
-    recognise_public_student,
-)
-from pdmd.teachers.sources.sampling import (
-    EULER,
-    LEVELS,
-    Origin,
-    SamplingSettings,
-    split_keys,
-    stated_by,
-)
+from pdmd.teachers.sources.public_students import PublicStudent, recognise_public_student
+from pdmd.teachers.sources.sampling import EULER, LEVELS, Origin, SamplingSettings, split_keys, stated_by
 from pdmd.teachers.spec import ModelSpec
 
 #: Settings by their keys in a pdmd.json.

@@ -148,7 +148,7 @@ def test_an_embedding_belongs_to_the_precision_of_its_encoder(tmp_path):
 def test_a_rare_character_is_spelt_as_the_tokenizers_file_says(wan_folder, tmp_path):
     """Here by its bytes. transformers 5 alone makes it an unknown word."""
     folder = shutil.copytree(wan_folder, tmp_path / "wan")
-    pieces = ["<pad>", "</s>", "<unk>", "a", *(f"<0x{i:02X}>" for i in range(256))]
+    pieces = ["<pad>", "</s>", "<unk>", "a", *(f"<0x{i:02X}>" for i in "漢".encode())]
     by_file = Tokenizer(Unigram([(piece, -1.0) for piece in pieces], unk_id=2, byte_fallback=True))
     by_file.save(str(folder / "tokenizer" / "tokenizer.json"))
     (folder / "tokenizer" / "tokenizer_config.json").write_text('{"tokenizer_class": "T5Tokenizer", "extra_ids": 0}')

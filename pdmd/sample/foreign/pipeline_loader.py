@@ -17,12 +17,7 @@ from pdmd.errors import OptionError, UserError, explained, without_logged_warnin
 from pdmd.io.console.once import log_once_per_command
 from pdmd.sample.foreign import modular
 from pdmd.sample.foreign.fastwan import FastWanScheduler
-from pdmd.sample.foreign.loading import (
-    convert_for_autoencoder,
-    fill_modular_pipeline,
-    move_to,
-    whole_pipeline,
-)
+from pdmd.sample.foreign.loading import convert_for_autoencoder, fill_modular_pipeline, move_to, whole_pipeline
 from pdmd.sample.foreign.meter import MAX_FINAL_SIGMA
 from pdmd.sample.foreign.noise import noise_order
 from pdmd.sample.foreign.pipeline_model import PipelineModel, denoisers
@@ -42,12 +37,7 @@ from pdmd.teachers.load_pipeline import hide_bars
 from pdmd.teachers.sources.lora_files import lora_file
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder
 from pdmd.teachers.sources.published import with_overrides
-from pdmd.teachers.sources.sampling import (
-    KEYS_WITH_DEFAULTS,
-    LEVELS,
-    SamplingSettings,
-    uses_guidance,
-)
+from pdmd.teachers.sources.sampling import KEYS_WITH_DEFAULTS, LEVELS, SamplingSettings, uses_guidance
 from pdmd.teachers.spec import ModelSpec
 
 #: pdmd uses stated noise levels as they are. A model's identity says so if its scheduler would have shifted them.

@@ -29,12 +29,7 @@ from pdmd.io.user_code.function_name import FUNCTION_NAME
 from pdmd.io.user_code.python_file import function_in
 from pdmd.teachers.interface import EMBEDDED, MIXTURE, MODULE, PIPELINE, UNCONDITIONAL
 from pdmd.teachers.sources import single_file, ti2v
-from pdmd.teachers.sources.built_in import (
-    BUILT_IN,
-    BUILT_IN_MODULES,
-    SHIPPED,
-    is_built_in,
-)
+from pdmd.teachers.sources.built_in import BUILT_IN, BUILT_IN_MODULES, SHIPPED, is_built_in
 from pdmd.teachers.sources.download import small_files
 from pdmd.teachers.sources.folder_checks import check_parts, check_vocabulary_sizes, check_weights, check_whole
 from pdmd.teachers.sources.lora_files import TRAINERS_LORA_FILE
@@ -53,11 +48,7 @@ from pdmd.teachers.sources.name_checks import check_name, check_sampled, full_na
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder
 from pdmd.teachers.sources.public_students import lora_by_hub_id
 from pdmd.teachers.sources.published import HUB_IDS, PUBLISHED
-from pdmd.teachers.sources.run_layout import (
-    model_folder,
-    names_checkpoint,
-    newest_checkpoint,
-)
+from pdmd.teachers.sources.run_layout import model_folder, names_checkpoint, newest_checkpoint
 from pdmd.teachers.sources.sampling import Origin, split_keys, stated_by
 
 #: The classes of pipelines that make images without a prompt, with a U-Net.

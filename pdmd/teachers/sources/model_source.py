@@ -23,17 +23,12 @@ from pdmd.teachers.sources import single_file, ti2v
 from pdmd.teachers.sources.folder_checks import check_weights
 from pdmd.teachers.sources.kinds import TAKES_IMAGE, is_variance_preserving, length_argument, pipeline_class
 from pdmd.teachers.sources.lora_files import check_lora
-from pdmd.teachers.sources.model_files import (
-    StudentFile,
-    recorded_overrides,
-)
+from pdmd.teachers.sources.model_files import StudentFile, recorded_overrides
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder, read_table
 from pdmd.teachers.sources.public_students import needs_few_steps
 from pdmd.teachers.sources.published import HUB_IDS, PUBLISHED, Blueprint
 from pdmd.teachers.sources.recorded_loras import RecordedLoras
-from pdmd.teachers.sources.run_layout import (
-    run_of_checkpoint,
-)
+from pdmd.teachers.sources.run_layout import run_of_checkpoint
 from pdmd.teachers.sources.sampling import LEVELS, Origin, SamplingSettings, stated_by
 
 #: The kind of a model that is a function in a Python file.
@@ -51,8 +46,8 @@ BLUEPRINT_FILES = ("transformer/config.json", "vae/config.json", SCHEDULER_CONFI
 class ModelSource:
     """What a model's name stands for, with the settings that are stated for the model.
 
-    Everything here comes from small files. `downloaded` fetches the weights, and `pdmd.sample.resolve` decides from the
-    settings how the model is sampled.
+    Everything here comes from small files. `downloaded` fetches the weights, and a `ModelSpec` decides how the model
+    is loaded.
 
     name           the name as the user gave it
     spec           a name that finds the model from any working directory, such as an absolute path
