@@ -215,3 +215,9 @@ def test_it_refuses_the_settings_that_the_loaded_model_refuses(words, cause, in_
     bench = "bench", "--suite=diversity", *words.split()
     (line,) = {refused(*bench), refused(*bench, "--dry-run")}
     assert cause in line
+
+
+def test_a_published_model_without_files_gets_the_sampler_and_the_shift_of_its_files(cli, capfd) -> None:
+    """Qwen-Image's scheduler has mu = 0.5 + 0.4 (4096 - 256) / (8192 - 256) for 4096 tokens, and exp(mu) = 2.0008."""
+    assert cli("bench", "--model=qwen-image", "--suite=diversity", "--dry-run") == 0
+    assert capfd.readouterr().out.startswith("qwen-image: 50 steps of euler, guidance 4, shift 2.0008")

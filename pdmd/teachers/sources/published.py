@@ -189,7 +189,8 @@ PUBLISHED = {
             {},
             {"_class_name": "QwenImageTransformer2DModel", "num_layers": 60},
             {"_class_name": "AutoencoderKLQwenImage", "z_dim": 16, "temperal_downsample": [False, True, True]},
-            {"_class_name": "FlowMatchEulerDiscreteScheduler", "use_dynamic_shifting": True},
+            {"_class_name": "FlowMatchEulerDiscreteScheduler", "use_dynamic_shifting": True}
+            | {"base_shift": 0.5, "max_shift": 0.9, "base_image_seq_len": 256, "max_image_seq_len": 8192},
             QWEN25_VL_7B,
         ),
         # The templates' file is FP8 without scales, on which the LoRAs of Qwen-Image-Lightning draw a grid.
