@@ -97,6 +97,7 @@ def test_a_run_of_an_earlier_version_resumes_with_the_same_files(wan_folder, tmp
     run.begun_with["teacher"] |= identity_without_path(earliest)
     assert run.note_or_compare(teacher, "") == []
     weights.write_bytes(weights.read_bytes()[:-4] + bytes(4))
+    shutil.copy(weights, weights.with_suffix(".fp16.safetensors"))
     changed = load_teacher(str(folder))
     with pytest.raises(UserError, match="not started with the same teacher"):
         run.note_or_compare(changed, "")

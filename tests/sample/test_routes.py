@@ -310,11 +310,10 @@ def test_a_teacher_that_is_also_named_is_measured_once(wan, run, bench) -> None:
 
 
 @pytest.mark.integration
-def test_a_folder_of_clips_is_the_base_of_a_pipeline_only_if_it_is_named_as_that(wan, bench, refused, tmp_path) -> None:
+def test_a_folder_of_clips_is_the_base_of_a_pipeline_if_it_is_named_first(wan, bench, tmp_path) -> None:
     shutil.copytree(bench("motion", "--model", wan) / "wan/media", tmp_path / "original")
     media, model = "--media=original", f"--model={wan}"
-    assert "--base original" in refused("bench", "--suite=motion", "--prompts=prompts.txt", media, model)
-    for words, base in ([media, model, "--base=original"], "original"), ([model, media], "wan"):
+    for words, base in ([media, model], "original"), ([model, media], "wan"):
         assert f" against {base}: " in (bench("motion", *words) / "report.md").read_text().splitlines()[0]
 
 
