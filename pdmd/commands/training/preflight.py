@@ -73,7 +73,7 @@ def before_loading(job: Job, config: Config, source: ModelSource, is_new: bool, 
 
     from pdmd.distributed import processes
     from pdmd.train.memory import advice
-    from pdmd.train.preparing.checks import check_compute_before_loading
+    from pdmd.train.preparing.checks import check_before_loading
     from pdmd.train.preparing.experts import on_teachers_experts
 
     # Can the settings work?
@@ -93,7 +93,7 @@ def before_loading(job: Job, config: Config, source: ModelSource, is_new: bool, 
     # Does it fit, and what will it cost?
     size = _teacher_size(config, source)
     if size:  # so the teacher can be built without its weights
-        check_compute_before_loading(source, config)
+        check_before_loading(source, config)
         config = on_teachers_experts(config, size.bounds)
         if memory_warning := advice.check(size, config, resumed=not is_new):
             warn_on_rank_0(memory_warning)

@@ -2,7 +2,7 @@
 
 A run calls `check_samples` and `fit_to_teacher` once the teacher is loaded. `pdmd train --dry-run` loads no weights, so
 it calls `check_without_weights`, which makes the same checks as far as the teacher's configuration files allow. A run
-checks its settings for speed and memory in that way too, in `check_compute_before_loading`.
+checks its guidance and its settings for speed and memory in that way too, in `check_before_loading`.
 
     grid     the noise levels at which the student takes its steps
     context  the number of processes that share the tokens of one sample (context parallelism)
@@ -33,6 +33,7 @@ from pdmd.teachers.sources.lora_files import Loras, lora_paths
 from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.name_checks import check_name
 from pdmd.teachers.sources.run_layout import names_checkpoint
+from pdmd.teachers.sources.sampling import uses_guidance
 from pdmd.train.data.batches import frame_counts, teachers_at_sizes
 from pdmd.train.data.prompt_images import ImageFiles, check_aspect_ratio
 from pdmd.train.data.sizes import has_own_code
@@ -134,6 +135,7 @@ def check_without_weights(source: ModelSource, config: Config, has_begun: bool, 
     check_aspect_ratio(config, teacher)
     if warning := frame_rate_warning(source, config.frames):
         warn(warning)
+    _check_guidance(source, teacher)
     _check_compute(source, config, teacher)
     if has_own_code(source):  # any other pipeline shows its sizes and noise levels only when it runs
         check_samples(config, teacher)
@@ -164,11 +166,14 @@ def describe_teacher(config: Config, teacher: Teacher, source: ModelSource) -> N
         log_once_per_command(note)
 
 
-def check_compute_before_loading(source: ModelSource, config: Config) -> None:
-    """Raise UserError if a run's settings for speed and memory do not suit its pipeline, whose weights are not read."""
-    may_lack_checkpointing = config.checkpointing and not has_own_code(source)
-    if config.context > 1 or config.compile or config.attention != "torch" or may_lack_checkpointing:
-        _check_compute(source, config, _teacher_without_weights(source, config))  # which takes a second to build
+def check_before_loading(source: ModelSource, config: Config) -> None:
+    """Raise UserError if a run's guidance, or its settings for speed and memory, do not suit its pipeline."""
+    has_plain_compute = config.context == 1 and not config.compile and config.attention == "torch"
+    if has_plain_compute and has_own_code(source):  # nothing can be wrong, and the teacher takes a second to build
+        return
+    teacher = _teacher_without_weights(source, config)
+    _check_guidance(source, teacher)
+    _check_compute(source, config, teacher)
 
 
 def _teacher_without_weights(source: ModelSource, config: Config) -> PipelineTeacher:
@@ -176,6 +181,13 @@ def _teacher_without_weights(source: ModelSource, config: Config) -> PipelineTea
     from pdmd.teachers.load_pipeline import planned_teacher  # loads diffusers
 
     return planned_teacher(teacher_spec(config, source))
+
+
+def _check_guidance(source: ModelSource, teacher: PipelineTeacher) -> None:
+    from pdmd.teachers.families.stock.family import check_guiders  # loads diffusers
+
+    if uses_guidance(teacher.guidance):
+        check_guiders(source.pipeline.unpacked().files, teacher.name)
 
 
 def _check_compute(source: ModelSource, config: Config, teacher: PipelineTeacher) -> None:

@@ -81,6 +81,13 @@ def test_guidance_that_a_student_cannot_learn_is_refused_before_loading(saved, r
     if name == "motif_video":
         diffusers.AdaptiveProjectedGuidance(adaptive_projected_guidance_momentum=0.1).save_pretrained(model / "guider")
     assert cause in refused("train", "--method=phased", "--teacher", model, "--dry-run")
+    assert cause in refused("train", "--method=phased", "--teacher", model)
+
+
+def test_a_pipeline_whose_guiders_are_refused_trains_without_guidance(saved, tmp_path):
+    """Release 0.18.0 trained such students, and they must keep loading."""
+    run = train(saved("hunyuan_image"), tmp_path / "run", "guidance=1")
+    assert load_model(run).generate(PROMPTS[:1], [0]).std() > 0
 
 
 def test_an_autoencoder_that_needs_tiles_gets_them(saved):

@@ -61,6 +61,16 @@ def stock_family(files: PipelineFolder, spec: str, call: Mapping[str, Any]) -> t
     return type(StockTeacher.__name__, (StockTeacher,), class_attributes)
 
 
+def check_guiders(files: PipelineFolder, spec: str) -> None:
+    """Raise UserError if a student cannot learn the guidance of a pipeline's guiders. Without guidance, it trains."""
+    if "ocr_guider" in files.parts:  # HunyuanImage
+        reason = "it chooses between two guiders for each prompt; distil its guidance-distilled version, which has none"
+        raise refusal(spec, files.class_name, reason)
+    if files.config(GUIDER_CONFIG).get(MOMENTUM):
+        reason = f"its guidance depends on the earlier steps; set {MOMENTUM} to null in its {GUIDER_CONFIG}"
+        raise refusal(spec, files.class_name, reason)
+
+
 def _problem(pipeline_type: Any, parts: Sequence[str], denoisers: Sequence[str]) -> str:
     """Return why a pipeline with these parts cannot be a teacher, or "" if nothing shows that yet."""
     parameters = call_parameters(pipeline_type)
@@ -74,8 +84,6 @@ def _problem(pipeline_type: Any, parts: Sequence[str], denoisers: Sequence[str])
         return "it denoises a clip piece by piece, and a student makes the whole clip at once"
     if "vision_language_encoder" in parts:  # GLM-Image
         return "a language model draws random tokens for each of its samples"
-    if "ocr_guider" in parts:  # HunyuanImage
-        return "it chooses between two guiders for each prompt; distil its guidance-distilled version, which has none"
     if pipeline_type.__name__ == "DreamLitePipeline":
         return "it takes two passes for a step even without guidance, and a student takes one"
     if "motion_adapter" in parts:  # AnimateDiff
@@ -95,9 +103,6 @@ def _problem_of_settings(pipeline_type: Any, files: PipelineFolder, call: Mappin
         if part in files.parts and call.get(argument, default_of_argument(pipeline_type, argument)):
             setting = f'"call": {{"{argument}": false}}'
             return f"a language model rewrites its prompts; turn that off with {setting} in a {SETTINGS_FILE}"
-    guider = files.config(GUIDER_CONFIG)
-    if guider.get(MOMENTUM) and guider.get("enabled", True):
-        return f"its guidance depends on the earlier steps; set {MOMENTUM} to null in its {GUIDER_CONFIG}"
     if files.options.get(OWN_SIGMAS):
         return f"the {OWN_SIGMAS} in its model_index.json would fix its student's steps too; remove that entry"
     return ""
