@@ -1,6 +1,7 @@
 """Counts how many samples of each model have each visible artefact.
 
 A count by itself is no alarm, because good models have artefacts too. Only a comparison with the base judges it.
+So a base gets the counts of `artefacts_of`, and a student gets those of `judged_artefacts`.
 """
 
 from collections.abc import Mapping, Sequence
@@ -15,6 +16,8 @@ from ...judging.comparison import Comparison
 from ...results.saved import SavedResult
 from ...samples.frame_format import is_readable
 from ..wording.causes import is_only_a_guess
+
+SHOWS_NOTHING = BLANK, STATIC  # the artefacts of a sample that is blank or pure noise
 
 
 @dataclass(frozen=True)
@@ -51,10 +54,11 @@ def artefacts_of(saved: SavedResult) -> list[Artefact]:
     samples = Samples(rows, rows)  # detectors take pairs, so each sample is paired with itself
     is_toy_world = saved.result.metric("fidelity") is not None  # only pdmd's synthetic worlds have this metric
     artefacts = []
-    for name, has_artefact in find_artefacts(samples, student=False).items():
+    for name, has_artefact in find_artefacts(samples, student=False).items():  # a flag for each row
         detector = detectors()[name]
         needs_base = detector.compares_partners or detector.in_base
-        if needs_base or (detector.needs and not samples.has(detector.needs)):
+        lacks_column = detector.needs and not samples.has(detector.needs)  # a statistic in items.csv
+        if needs_base or lacks_column:
             continue
         # A toy world's regular textures, such as the asphalt of `sprites`, pass for blocks.
         is_unreliable = is_only_a_guess(name, saved.result) or (is_toy_world and name == "blocky")
@@ -68,15 +72,17 @@ def artefacts_of(saved: SavedResult) -> list[Artefact]:
 def judged_artefacts(saved: SavedResult, comparison: Comparison, base_ids: Mapping[str, str]) -> list[Artefact]:
     """Return a student's artefacts as its comparison has counted them, so that they agree with the verdict.
 
-    A comparison may leave out samples that are blank or pure noise, so these keep their own count if it is larger.
+    The student starts with the artefacts that it has by itself, and each count of the comparison replaces or adds one.
     `base_ids` maps the comparison's ids of prompts to the base's own ids, where they differ.
     """
-    artefacts = {artefact.name: artefact for artefact in artefacts_of(saved)}
-    ruined_counts = {name: artefacts[name].affected for name in (BLANK, STATIC) if name in artefacts}
+    alone = {artefact.name: artefact for artefact in artefacts_of(saved)}
+    artefacts = dict(alone)
     for check, count in comparison.counts:
-        is_guess = is_only_a_guess(count.name, saved.result) and not count.notable
-        misses_samples = count.student < ruined_counts.get(count.name, 0)
-        if check.is_repeat or is_guess or misses_samples or not count.student:
+        is_weak_guess = is_only_a_guess(count.name, saved.result) and not count.notable
+        if check.is_repeat or is_weak_guess or not count.student:
+            continue
+        # A comparison may leave out samples that show nothing, and the student's own count is then the complete one.
+        if count.name in SHOWS_NOTHING and count.name in alone and count.student < alone[count.name].affected:
             continue
         prompts = [base_ids.get(prompt, prompt) for prompt in count.prompts]
         artefacts[count.name] = Artefact(
@@ -109,7 +115,7 @@ def lines_on_ruined_clips(artefacts: Sequence[Artefact], saved: SavedResult) -> 
 
     Images get no line, because a comparison has its own note on black images.
     """
-    ruins = [artefact for artefact in artefacts if artefact.name in (BLANK, STATIC) and artefact.in_base is None]
+    ruins = [artefact for artefact in artefacts if artefact.name in SHOWS_NOTHING and artefact.in_base is None]
     return lines_on_artefacts(ruins, saved) if sample_noun(saved) == "clips" else []
 
 

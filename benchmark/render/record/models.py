@@ -1,13 +1,16 @@
-"""What a report knows about each of its results: a `Model`, or a `Student` if it was compared with the base."""
+"""What a report knows about each of its results: a `Model`, or a `Student` if it was compared with the base.
 
-from collections.abc import Mapping, Sequence
+`student_of` builds a `Student` from its comparison. The sentences come from wording/.
+"""
+
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from ...judging.change_records import Change, ShareOfBase
 from ...judging.checks import FAILED, UNDECIDED
 from ...judging.comparison import Comparison
 from ...judging.evidence import Check
-from ...metrics.table import PROMPT_FIDELITY_METRICS, title
+from ...metrics.table import PROMPT_FIDELITY_METRICS, TABLE_NOUNS, title
 from ...results.saved import SavedResult
 from ...results.schema import is_undistilled
 from ..wording.causes import cause_of, change_of
@@ -16,12 +19,14 @@ from ..wording.next_step import NextStep, next_step
 from ..wording.remarks import remarks_of
 from ..wording.shares import changes_by_topic, main_change, noun_of, share_kept
 from ..wording.summary import further_findings, sensitivity_words
-from . import results
 from .artefacts import Artefact, judged_artefacts
+from .results import facts, not_measured
 from .rows import Row, rows_of
 
 #: If a model fails on quality, a higher value in these topics is no gain.
-RAISED_BY_ARTEFACTS = "motion", "diversity", "sharpness"
+RAISED_BY_ARTEFACTS = "motion", "diversity", "factors", "sharpness"
+#: The quantities that notice if samples do not show their prompts. "content" compares them with the base's samples.
+PROMPT_QUANTITIES = *PROMPT_FIDELITY_METRICS, "content"
 
 
 @dataclass(frozen=True)
@@ -40,7 +45,7 @@ class Model:
     @property
     def not_measured(self) -> list[str]:
         """A line for each metric that the result lacks."""
-        return results.not_measured(self.saved.result)
+        return not_measured(self.saved.result)
 
     @property
     def problems(self) -> list[str]:
@@ -51,7 +56,7 @@ class Model:
     @property
     def facts(self) -> dict[str, str]:
         """How the result was made, by heading."""
-        return results.facts(self.saved.result)
+        return facts(self.saved.result)
 
 
 @dataclass(frozen=True)
@@ -81,9 +86,9 @@ class Student(Model):
     cause        the check that the answer is about; None after a pass
     rows         its rows in the table against the base
     main_change  the change that answers the suite's question
-    kept         its shares of the base, by names such as "motion" and "typical motion"
-    method       how it was compared, which does not change the answer
-    base_ids     maps the comparison's ids to the base's own ids; usually empty
+    kept         its shares of the base, by nouns such as "motion" and "typical motion"
+    method       the lines on how it was compared
+    base_ids     maps a prompt's id in the comparison to its id in the base; empty if all of them are the same
     same_seed    with --same-seed, its PSNR, SSIM and LPIPS to the base's samples, by title
     """
 
@@ -117,10 +122,10 @@ class Student(Model):
 
     @property
     def has_uncompared_samples(self) -> bool:
-        """Whether the comparison has left out any sample, which the mean of that sample's own result still counts."""
-        results = self.comparison.results
-        compared = len(results.paired_rows) - len(results.skipped_pairs)
-        return compared < max(len(results.base.items), len(results.student.items))
+        """Whether the comparison has left out any sample. The means of the two results still count such a sample."""
+        aligned = self.comparison.results
+        compared = len(aligned.paired_rows) - len(aligned.skipped_pairs)
+        return compared < max(len(aligned.base.items), len(aligned.student.items))
 
     @property
     def has_failed(self) -> bool:
@@ -128,23 +133,13 @@ class Student(Model):
 
     def has_false_gain(self, noun: str) -> bool:
         """Return whether the share `kept[noun]` is above 100 %, but may only come from the student's artefacts."""
-        is_higher = noun in self.kept and round(self.kept[noun].share, 2) > 1
-        return is_higher and self.comparison.fails_on_quality and noun.endswith(RAISED_BY_ARTEFACTS)
+        kept = shares_kept(self.comparison, RAISED_BY_ARTEFACTS).get(noun)
+        return kept is not None and round(kept.share, 2) > 1 and self.comparison.fails_on_quality
 
 
 def student_of(label: str, saved: SavedResult, base: SavedResult, comparison: Comparison, refusal: str = "") -> Student:
     """Return the student with the result `saved`. `refusal` says why it has no verdict, if it has none."""
-    # A sample's id is usually that of its prompt. Without prompts it is the file's name, which may differ between two
-    # folders, so a comparison may have renamed the ids. A report calls every sample by its partner's id in the base.
-    compared, base_ids = comparison.results, {}
-    if compared.base.renamed:
-        id_in_base = {row["file"]: row["id"] for row in base.items}
-        base_ids = {compared_id: id_in_base[file] for compared_id, file in compared.base.first("file").items()}
-    if compared.base.renamed or compared.student.renamed:
-        new_ids = {row["file"]: base_ids.get(row["id"], row["id"]) for row in compared.student.items}
-        saved = saved.with_samples(
-            [replace(sample, id=new_ids.get(sample.file, sample.id)) for sample in saved.samples]
-        )
+    saved, base_ids = _with_ids_of_base(saved, base, comparison)
     return Student(
         label,
         saved,
@@ -163,14 +158,49 @@ def student_of(label: str, saved: SavedResult, base: SavedResult, comparison: Co
     )
 
 
-def shares_kept(comparison: Comparison) -> dict[str, ShareOfBase]:
-    """Return each share of the base that can be stated, by its noun, such as "motion" or "typical motion"."""
+def _with_ids_of_base(
+    student: SavedResult, base: SavedResult, comparison: Comparison
+) -> tuple[SavedResult, dict[str, str]]:
+    """Return the student's result with the base's ids of prompts, and the mapping `Student.base_ids`.
+
+    Both results usually have the same ids, and nothing changes. But in a folder without prompts, an id is a file's
+    name. A comparison then works on `renamed` copies of both results, in which the files of one prompt share an id:
+
+                 file        id in its result  id in the comparison
+        base     cat_0.mp4   cat_0             cat
+                 cat_1.mp4   cat_1             cat
+        student  cat-s0.mp4  cat-s0            cat
+                 cat-s1.mp4  cat-s1            cat
+
+    Each student's comparison may choose other ids, so a report calls a prompt by the id of the base's first file.
+    Here `base_ids` is {"cat": "cat_0"}, and both of the student's samples get the id "cat_0".
+    """
+    # A copy keeps the names of its files, so these link an id in the comparison to an id in a result.
+    base_copy, student_copy = comparison.results.base, comparison.results.student
+    if not (base_copy.renamed or student_copy.renamed):
+        return student, {}
+    base_ids = {}
+    if base_copy.renamed:
+        base_id_by_file = {row["file"]: row["id"] for row in base.items}
+        base_ids = {shared_id: base_id_by_file[rows[0]["file"]] for shared_id, rows in base_copy.by_prompt.items()}
+    new_id_by_file = {row["file"]: base_ids.get(row["id"], row["id"]) for row in student_copy.items}
+    samples = [replace(sample, id=new_id_by_file.get(sample.file, sample.id)) for sample in student.samples]
+    return student.with_samples(samples), base_ids
+
+
+def shares_kept(comparison: Comparison, topics: Collection[str] = TABLE_NOUNS) -> dict[str, ShareOfBase]:
+    """Return each share of the base that can be stated in these topics, by its noun.
+
+    Each figure of a metric has its own noun. For example, optical flow gives "motion" and then "typical motion".
+    """
     shares = {}
-    for change in changes_by_topic(comparison).values():
+    for topic, change in changes_by_topic(comparison).items():
+        # A change has its worst figure first, but a table needs a fixed order. The main figure's basis sorts first.
         for basis in sorted(figure.basis for figure in change.figures):
             on_basis = change.on_basis(basis)
-            if noun_of(on_basis) and (kept := share_kept(on_basis)):
-                shares[noun_of(on_basis)] = kept
+            noun, kept = noun_of(on_basis), share_kept(on_basis)
+            if topic in topics and noun and kept:
+                shares[noun] = kept
     return shares
 
 
@@ -188,10 +218,10 @@ def _method(comparison: Comparison) -> list[str]:
         lines.append(str(comparison.coverage))
     if comparison.speedup and comparison.speedup.doubt:
         lines.append(f"the timing is unreliable: {comparison.speedup.doubt}")
-    judged = {gate.quantity for gate in comparison.metric_gates.values()}
-    if comparison.has_prompts and judged.isdisjoint([*PROMPT_FIDELITY_METRICS, "content"]):
+    checks_prompts = any(gate.quantity in PROMPT_QUANTITIES for gate in comparison.metric_gates.values())
+    if comparison.has_prompts and not checks_prompts:
         lines.append("nothing here checks that the samples show their prompts: look at them before you trust a gain")
     for side, origin in ("base", comparison.base), ("student", comparison.student):
-        facts = origin.model, origin.settings, origin.created, origin.commit and f"commit {origin.commit}", origin.path
-        lines.append(f"{side}: {'; '.join(filter(None, facts))}")
+        parts = origin.model, origin.settings, origin.created, origin.commit and f"commit {origin.commit}", origin.path
+        lines.append(f"{side}: {'; '.join(filter(None, parts))}")
     return lines

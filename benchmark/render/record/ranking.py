@@ -29,35 +29,21 @@ SHARE_TOLERANCE = 0.03
 
 
 def ranking_of(students: Sequence[Student]) -> tuple[list[Student], str]:
-    """Return the students from best to worst, and that order in words, or "" if fewer than two can be ranked."""
-    # A student is ranked by the change that answers the suite's question. It is not ranked, and comes last, if it
-    # lacks that change, has it in another metric than the first student, or may owe it to artefacts.
-    changes: dict[str, Change] = {}
-    for student in students:
-        change = student.main_change
-        if change is None or change.has_still_base or has_risen_too_far(change):
-            continue
-        is_same_metric = all(other.metric == change.metric for other in changes.values())
-        if is_same_metric and not may_be_inflated(change, student.comparison):
-            changes[student.label] = change.on_basis(change.main_figure.basis)
+    """Return the students from best to worst, and that order in words, or "" if fewer than two can be ranked.
+
+    The students that cannot be ranked come last.
+    """
+    changes = _rankable_changes(students)
     ranked = [student for student in students if student.label in changes]
     unranked = [student for student in students if student.label not in changes]
-    higher_is_better = all(change.direction == "higher" for change in changes.values())
+    higher_is_better = all(change.direction == "higher" for change in changes.values())  # all have the same metric
     ranked.sort(key=lambda student: changes[student.label].judged.change, reverse=higher_is_better)
     if len(ranked) < 2:
         return ranked + unranked, ""
 
-    # Each entry is like "sgts (42 %, FAILED)". A metric without a share gives its difference from the base.
-    entries = []
-    for student in ranked:
-        change = changes[student.label]
-        share = estimated_share(change) if noun_of(change) else None
-        figure = amount(change.judged.change, change.scale, sign="+") if share is None else f"{100 * share:.0f} %"
-        verdict = "" if student.status in (PASSED, "") else f", {word(student.status)}"
-        entries.append(f"{student.label} ({figure}{verdict})")
     best = changes[ranked[0].label]
+    entries = [_entry(student, changes[student.label]) for student in ranked]
     sentences = [f"Ranked by {noun_of(best) or plain_title(best.metric)}: {', '.join(entries)}."]
-
     ties = [f"{one.label} from {other.label}" for one, other in pairwise(ranked) if not _can_tell_apart(one, other)]
     if len(ranked) > 2 and len(ties) == len(ranked) - 1:
         sentences.append("The samples cannot tell any of them from the next.")
@@ -68,20 +54,50 @@ def ranking_of(students: Sequence[Student]) -> tuple[list[Student], str]:
     return ranked + unranked, " ".join(sentences)
 
 
+def _rankable_changes(students: Sequence[Student]) -> dict[str, Change]:
+    """Return each student's change in the metric that answers the suite's question, on its main figure, by label.
+
+    A student is left out if it lacks that change, or if the change cannot be believed. It is also left out if it has
+    another metric than the students before it, such as the flow by DIS where they have the flow by RAFT.
+    """
+    changes: dict[str, Change] = {}
+    for student in students:
+        change = student.main_change
+        if change is None or change.has_still_base or has_risen_too_far(change):
+            continue
+        is_same_metric = all(other.metric == change.metric for other in changes.values())
+        if is_same_metric and not may_be_inflated(change, student.comparison):
+            changes[student.label] = change.on_basis(change.main_figure.basis)
+    return changes
+
+
+def _entry(student: Student, change: Change) -> str:
+    """Return an entry such as "sgts (42 %, FAILED)". A metric without a share gives its difference from the base."""
+    share = estimated_share(change) if noun_of(change) else None
+    figure = amount(change.judged.change, change.scale, sign="+") if share is None else f"{100 * share:.0f} %"
+    verdict = "" if student.status in (PASSED, "") else f", {word(student.status)}"
+    return f"{student.label} ({figure}{verdict})"
+
+
 def _can_tell_apart(one: Student, other: Student) -> bool:
-    """Return whether the paired interval of two students' difference, over the prompts that both have, excludes 0."""
-    assert one.main_change
+    """Return whether the paired interval of two students' difference, over the prompts that both have, excludes 0.
+
+    They are compared as if `one` were the base of `other`, on the main figure of their metric.
+    """
+    change = one.main_change
+    assert change
     first, second = _values_by_prompt(one), _values_by_prompt(other)
     shared = [prompt for prompt in first if prompt in second]
     if not shared:
         return False
     sides = np.array([first[prompt] for prompt in shared]), np.array([second[prompt] for prompt in shared])
-    values = PairedValues(one.main_change.metric, one.main_change.direction, *sides, scale_name=one.main_change.scale)
+    values = PairedValues(change.metric, change.direction, *sides, scale_name=change.scale)
     loss = next(loss for loss in losses_of(values, equal_tails(LEVEL)) if loss.basis in (Basis.PLAIN, Basis.MEAN))
     return loss.interval is not None and (loss.interval.low > 0 or loss.interval.high < 0)
 
 
 def _values_by_prompt(student: Student) -> dict[str, float]:
+    """Return a student's values by the prompts' ids in the base, which are the same for all students."""
     assert student.main_change
     return {student.base_ids.get(prompt.id, prompt.id): prompt.student for prompt in student.main_change.prompts}
 
@@ -113,7 +129,7 @@ def against_undistilled(students: Sequence[Student]) -> list[str]:
 
 def _keeps_as_much(teacher: Student, student: Student) -> bool:
     """Return whether the teacher has not failed, and about reaches each share of the student, up to 100 %."""
-    for topic, kept in student.kept.items():
-        if topic not in teacher.kept or teacher.kept[topic].share < min(kept.share, 1) - SHARE_TOLERANCE:
+    for noun, kept in student.kept.items():
+        if noun not in teacher.kept or teacher.kept[noun].share < min(kept.share, 1) - SHARE_TOLERANCE:
             return False
     return not teacher.has_failed

@@ -120,26 +120,8 @@ def _report(models: Sequence[Model]) -> Report:
     featured = [student for student in students if not student.is_undistilled] or students
     ranked, ranking = ranking_of(featured)
     table, screen_tables = tables_of(models, students)
+    headline, answers = _headline_and_answers(base, ranked, ranking)
     next_step, link = _next_step(ranked)
-
-    # The headline, and the lines below it.
-    suite, answers, remarks = base.saved.result.suite, [], []
-    if not featured:
-        headline = f"{suite}: {base.label}: {summary(base.saved.result)}"
-    elif len(featured) == 1:
-        headline = f"{suite}: {featured[0].label} against {base.label}: {featured[0].answer}"
-        remarks = list(featured[0].remarks)
-    else:
-        has_no_pass = all(student.status in (FAILED, UNDECIDED) for student in featured)
-        none_passed = ", and none has passed" if has_no_pass else ""
-        headline = f"{suite}: {len(featured)} models against {base.label}{none_passed}. {ranking}".rstrip()
-        answers = [Statement(student.label, student.status, student.headline) for student in ranked]
-        by_student = {}
-        for student in ranked:
-            by_student[student.label] = reservations(student.comparison) + further_findings(student.comparison)
-        remarks = _each_once(by_student)
-    answers += [Statement(name="", status="", text=remark) for remark in remarks]
-
     return Report(
         models=models,
         students=students,
@@ -157,6 +139,26 @@ def _report(models: Sequence[Model]) -> Report:
         ranking=ranking,
         paper_note=note_on_lacking_metrics(base.saved.result),
     )
+
+
+def _headline_and_answers(base: Model, ranked: Sequence[Student], ranking: str) -> tuple[str, list[Statement]]:
+    """Return the report's first line and the lines below it, for no student, one student or several."""
+    suite = base.saved.result.suite
+    if not ranked:
+        return f"{suite}: {base.label}: {summary(base.saved.result)}", []
+    if len(ranked) == 1:
+        headline = f"{suite}: {ranked[0].label} against {base.label}: {ranked[0].answer}"
+        verdicts, remarks = [], ranked[0].remarks
+    else:
+        has_no_pass = all(student.status in (FAILED, UNDECIDED) for student in ranked)
+        none_passed = ", and none has passed" if has_no_pass else ""
+        headline = f"{suite}: {len(ranked)} models against {base.label}{none_passed}. {ranking}".rstrip()
+        verdicts = [Statement(student.label, student.status, student.headline) for student in ranked]
+        by_student = {}
+        for student in ranked:
+            by_student[student.label] = reservations(student.comparison) + further_findings(student.comparison)
+        remarks = _each_once(by_student)
+    return headline, verdicts + [Statement(name="", status="", text=remark) for remark in remarks]
 
 
 def _each_once(lines_by_label: Mapping[str, Sequence[str]]) -> list[str]:
@@ -194,7 +196,7 @@ def _notes(base: Model, students: Sequence[Student], featured: Sequence[Student]
         return lines_on_artefacts(base.artefacts, base.saved) + blank_notes(result) + samples_not_in_means(result)
     by_student = {}
     for student in featured:
-        comparison = student.comparison
+        comparison = student.comparison  # its `background` notes stand in the report's `method` instead
         by_student[student.label] = [note for note in comparison.notes if note not in comparison.background]
         if comparison.speedup and comparison.speedup.problem:
             by_student[student.label].append(comparison.speedup.problem)
@@ -207,9 +209,10 @@ def _notes(base: Model, students: Sequence[Student], featured: Sequence[Student]
 
 
 def _next_step(ranked: Sequence[Student]) -> tuple[str, Link | None]:
-    """Return the advice for the best student that may still pass, or else for the best that has failed.
+    """Return the advice for one student, after the labels of all students that have the same advice.
 
-    One benchmark has one --seeds for all its models, so the student that needs the most seeds comes first.
+    An undecided student is preferred to a failed one, because it may still pass. Next comes the student that needs the
+    most seeds, because one --seeds holds for all models of a benchmark. Among equals, the best student is chosen.
     """
     advised = [student for student in ranked if student.next_step.text]
     if not advised:

@@ -59,14 +59,15 @@ def blank_notes(result: Result) -> list[str]:
 def samples_not_in_means(result: Result) -> list[str]:
     """Return up to two lines: on the samples that could not be measured, and on those of another size or frame rate."""
     lines, reasons, other_format_count = [], [], 0
+    # A sample's `problems` are sentences. Their key is a metric's name, or one of the two markers below.
     for sample, problems in result.problems.items():
         is_stray_file = LEFT_OUT in problems  # it is no sample at all, and the user was told when the folder was read
-        if NOT_AVERAGED in problems:
+        if NOT_AVERAGED in problems:  # it has another size or frame rate than the other samples
             other_format_count += 1
         elif problems and not is_stray_file:
             reason = next(iter(problems.values()))
             prompt_id = sample.rpartition("-")[0] or sample  # the sample "cat-0" is the prompt "cat" with the seed 0
-            reasons.append(reason if prompt_id in reason else f"{sample}: {reason}")
+            reasons.append(reason if prompt_id in reason else f"{sample}: {reason}")  # name the sample only once
     if reasons:
         lines.append(f"left out: {listed(reasons, '; ')}")
     if other_format_count:

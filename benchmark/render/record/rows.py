@@ -25,6 +25,7 @@ from ..wording.shares import as_quoted, main_change
 
 HEAD = "metric", "base", "student", "change", "allowed", "verdict"
 NO_CLEAR_LOSS = "no clear loss"  # the verdict of an undecided secondary gate, which does not count
+BASIS_TITLES = {Basis.MEAN: "mean", Basis.TYPICAL: "typical", Basis.AT_EQUAL_CONTRAST: "at equal contrast"}
 TONE_DECIMALS = 3
 
 
@@ -79,6 +80,7 @@ def rows_of(comparison: Comparison) -> list[Row]:
     for metric, change in comparison.compared.items():
         gate = comparison.metric_gates.get(metric)
         answers_suite = main is not None and metric == main.metric
+        # The screen shows the suite's answer, each gate that is not secondary, and a user's metrics without a gate.
         is_key = answers_suite or (gate.decides if gate else metric in user_metrics)
         for figure in _figures_to_show(change):
             row = replace(_figure_row(change, figure, comparison), is_key=is_key)
@@ -108,25 +110,16 @@ def _figure_row(change: Change, figure: Figure, comparison: Comparison) -> Row:
     """Return a row without its gate. Its change follows from its two means, and its title says which means they are."""
     title_parts = [title(change.metric)]
     if figure.basis is not Basis.PLAIN:
-        title_parts.append(figure.basis.removesuffix(" prompt"))
+        title_parts.append(BASIS_TITLES[figure.basis])
     elif change.scale == Ratio.name and change.metric in user_metrics_of(comparison.results.student.result):
         title_parts.append("geometric mean")  # other tables have the arithmetic mean of a user's metric
-    lacks_prompts = figure.n not in (0, prompt_count(comparison))
+    lacks_prompts = figure.n > 0 and figure.n != prompt_count(comparison)
     if lacks_prompts:
         title_parts.append(counted(figure.n, "prompts" if comparison.has_prompts else "groups"))
 
-    # The values of motion are corrected pair by pair before they are judged, as for noise. The mean flow's row has the
-    # `measured_means`, which other tables show too, if they give the same printed change. The other figures of motion
-    # get no means, since the base's mean would differ from student to student.
-    means: tuple[float, float] | None = figure.base, figure.student
-    if change.measured_means and figure.basis is not Basis.MEAN:
-        means = None
-    elif change.measured_means:
-        base, student = change.measured_means
-        if base > 0 and amount(student / base - 1, change.scale) == amount(figure.change, change.scale):
-            means = base, student
-        elif not lacks_prompts:
-            title_parts.append("corrected")
+    means, are_corrected = _means_to_show(change, figure)
+    if are_corrected and not lacks_prompts:  # a title with fewer prompts explains the other means already
+        title_parts.append("corrected")
 
     row = Row(", ".join(title_parts), change.metric, means, change.scale, figure.change, figure.interval)
     if change.has_still_base:
@@ -139,10 +132,28 @@ def _figure_row(change: Change, figure: Figure, comparison: Comparison) -> Row:
     return row
 
 
+def _means_to_show(change: Change, figure: Figure) -> tuple[tuple[float, float] | None, bool]:
+    """Return the base's and the student's mean for a row, and whether they are corrected means.
+
+    Only a metric of motion is special. Its values are corrected pair by pair before they are judged, as for noise, so
+    the figure's means differ from the `measured_means` that other tables show. Say those are 2.10 and 1.34, or -36 %.
+    If the figure is -36 % too, the row shows them. If it is -39 %, the row shows the corrected means, which give -39 %.
+    """
+    judged_means = figure.base, figure.student
+    if not change.measured_means:
+        return judged_means, False
+    if figure.basis is not Basis.MEAN:  # the base's value would differ from student to student
+        return None, False
+    base, student = change.measured_means
+    if base > 0 and amount(student / base - 1, change.scale) == amount(figure.change, change.scale):
+        return change.measured_means, False
+    return judged_means, True
+
+
 def _with_gate(row: Row, figure: Figure, gate: Outcome, direction: str) -> Row:
-    """Return the row with its cells "allowed" and "verdict"."""
+    """Return the row with its cells "allowed" and "verdict". `direction` says which values are better."""
     status = figure.status
-    if status == UNDECIDED and not gate.decides:
+    if status == UNDECIDED and not gate.decides:  # a secondary gate
         status = NO_CLEAR_LOSS
     elif status == UNDECIDED and gate.require == NON_INFERIOR:  # such a gate may fail on an undecided figure
         status = gate.status

@@ -31,8 +31,9 @@ def with_geometric_sharpness(saved: SavedResult) -> list[Metric]:
     if stored is None or result.record(SHARPNESS).is_custom or not result.has_prompts:
         return list(result.metrics)
     sharpness = values(saved, SHARPNESS)
-    by_prompt = sharpness.averaged
-    if is_large_motion_suite(result.suite, len(by_prompt)):  # its gate compares single clips, and not their means
+    by_prompt = sharpness.averaged  # the arithmetic mean of each prompt's samples
+    if is_large_motion_suite(result.suite, len(by_prompt)):
+        # The gate of such a suite compares single clips, so the mean of a prompt's samples is geometric too.
         mean_logs = prompt_means({key: np.log(value) for key, value in sharpness.samples.items()})
         by_prompt = {prompt: np.exp(mean_logs[prompt]) for prompt in by_prompt}
     if not by_prompt:
@@ -45,7 +46,10 @@ def with_geometric_sharpness(saved: SavedResult) -> list[Metric]:
 
 
 def as_shown(metrics: Sequence[Metric]) -> list[Metric]:
-    """Return the metrics with GEOMETRIC in place of the sharpness. Without it, the name says which mean that is."""
+    """Return the metrics as people read them, where "sharpness" has the value of GEOMETRIC.
+
+    If there is no GEOMETRIC, the stored sharpness is renamed to "sharpness, arithmetic mean".
+    """
     by_name = {metric.name: metric for metric in metrics}
     if GEOMETRIC in by_name:
         by_name[SHARPNESS] = replace(by_name.pop(GEOMETRIC), name=SHARPNESS)

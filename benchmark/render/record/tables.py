@@ -50,14 +50,8 @@ class Table:
 
 def tables_of(models: Sequence[Model], students: Sequence[Student]) -> tuple[Table, list[Table]]:
     """Return the whole table, and its forms for the screen, the widest first. `models` includes the students."""
-    if not students:  # there is usually one model, but there may be several whose results have no samples to compare
-        lines = []
-        for model in models:
-            prefix = f"{model.label}: " if len(models) > 1 else ""
-            for metric in as_shown(with_geometric_sharpness(model.saved)):
-                count = f"{metric.n} of {model.saved.result.planned}"
-                lines.append([prefix + title(metric.name), _mean(metric), interval_text(metric) or ABSENT, count])
-        table = Table(["metric", "mean", "95 % interval", "n"], lines)
+    if not students:
+        table = _table_of_means(models)
         return table, [table]
     if len(students) == 1:
         same_seed_rows = [Row(name, change=str(value), is_key=True) for name, value in students[0].same_seed.items()]
@@ -66,8 +60,20 @@ def tables_of(models: Sequence[Model], students: Sequence[Student]) -> tuple[Tab
         return table_of_rows(rows), [on_screen, on_screen.without_columns("base", "student")]
     columns = _columns_of_models(models[0], students)
     statuses = ["", *(student.status for student in students)]  # the base has no verdict
+    # Each priority gives a table. The lowest, FILES_ONLY, keeps every column.
     whole, *narrower = (_table_of_columns(columns, statuses, min_priority) for min_priority in _Priority)
     return whole, narrower
+
+
+def _table_of_means(models: Sequence[Model]) -> Table:
+    """Return a row for each metric. There is usually one model, but several if they have no samples to compare."""
+    rows = []
+    for model in models:
+        prefix = f"{model.label}: " if len(models) > 1 else ""
+        for metric in as_shown(with_geometric_sharpness(model.saved)):
+            count = f"{metric.n} of {model.saved.result.planned}"
+            rows.append([prefix + title(metric.name), _mean(metric), interval_text(metric) or ABSENT, count])
+    return Table(["metric", "mean", "95 % interval", "n"], rows)
 
 
 def table_of_rows(rows: Sequence[Row]) -> Table:
@@ -176,7 +182,11 @@ def _plain_column(head: str, priority: _Priority, values: Sequence[object]) -> _
 
 
 def _priority_of_share(student: Student, noun: str) -> _Priority:
-    """Return the highest priority if the share answers the suite's question, and the next if the headline quotes it."""
+    """Return how long the column of a share, such as "motion kept", stays on the screen for this student's sake.
+
+    From the highest priority down: the share answers the suite's question, the student's headline quotes it, it is the
+    sharpness, it is another topic's main figure, or it is a second figure such as "typical motion".
+    """
     main = student.main_change
     if main and noun == noun_of(main.on_basis(main.main_figure.basis)):
         return _Priority.ALWAYS
@@ -200,20 +210,24 @@ def _share_cell(student: Student, noun: str) -> tuple[str, str]:
 
 
 def table_of_artefacts(models: Sequence[Model]) -> Table:
-    """Return a row for each artefact that any model has, with cells such as "9 of 59: FAILED".
+    """Return a row for each artefact that any model has:
 
-    Some artefacts only show beside a partner, so the base's cell comes from the first comparison that has counted them.
-    If a student's comparison has another count for the base, its cell says so: "9 of 59 (base: 1): FAILED".
+        clips that  base     dmd              sgts
+        flicker     2 of 59  9 of 59: FAILED  4 of 59 (base: 1)
+
+    Each comparison counts the base's samples anew, and a student's cell gives that count if it differs from the base's
+    cell. Some artefacts only show beside a partner. The base's cell then comes from the first comparison with a count.
     """
+    base_column = 1  # the descriptions are column 0
     rows: dict[str, list[str]] = {}
-    for column, model in enumerate(models, start=1):  # the first column has the descriptions
+    for column, model in enumerate(models, start=base_column):
         for artefact in model.artefacts:
             row = rows.setdefault(artefact.name, [artefact.description] + [ABSENT] * len(models))
             row[column] = f"{artefact.affected} of {artefact.total}"
             base_cell = f"{artefact.in_base} of {artefact.total}"
-            if artefact.in_base and row[1] == ABSENT:
-                row[1] = base_cell
-            elif artefact.in_base and row[1] != base_cell:
+            if artefact.in_base and row[base_column] == ABSENT:
+                row[base_column] = base_cell
+            elif artefact.in_base and row[base_column] != base_cell:
                 row[column] += f" (base: {artefact.in_base})"
             row[column] += f": {word(FAILED)}" if artefact.status == FAILED else ""
     head = [f"{sample_noun(models[0].saved)} that", *(model.label for model in models)]

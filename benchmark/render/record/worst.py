@@ -56,7 +56,8 @@ def worst_first(student: Student) -> WorstFirst:
         ids, metric = [prompt.id for prompt in by_loss(change, comparison)], change.metric
         reason = f"greatest {'loss' if change.direction == 'higher' else 'rise'} of {loss_title(change)}"
 
-    # If the cause is an artefact, its prompts move to the front.
+    # If the cause is an artefact, its prompts move to the front, in the order of its files. A prompt may now be in the
+    # list several times, and keeps its first place.
     artefact, files = "", []
     if isinstance(cause, Count):
         artefact, files = cause.name, _affected_files(cause, comparison)
@@ -97,7 +98,8 @@ def by_value(saved: SavedResult, metric: str) -> dict[str, float]:
 def _visible_cause(student: Student) -> Count | Change | None:
     """Return the artefact or the metric that the verdict is about, or None after a pass.
 
-    Some causes cannot be seen in a sample, such as a lack of speed. The next failed check then takes their place.
+    Some causes cannot be seen in a sample, such as a lack of speed. The first failed check that can be seen then takes
+    their place: a count with prompts to look at, or a metric in which some prompt has a loss. There may be none.
     """
     if student.cause is None:
         return None
@@ -111,11 +113,14 @@ def _visible_cause(student: Student) -> Count | Change | None:
 
 
 def _affected_files(count: Count, comparison: Comparison) -> list[str]:
-    """Return the student's files that have an artefact. A file comes last if the base's sample has the artefact too."""
-    base, _ = comparison.results.samples
-    has_artefact = find_artefacts(base, student=False).get(count.name) if count.base else None
-    if has_artefact is None:
+    """Return the student's files that have an artefact.
+
+    A file comes last if its partner has the artefact too, because such a pair does not show what the student has lost.
+    """
+    base_samples, _ = comparison.results.samples
+    has_artefact = find_artefacts(base_samples, student=False).get(count.name) if count.base else None  # for each row
+    if has_artefact is None:  # the base has no such samples, or the count has no detector
         return list(count.affected_files)
-    in_base = {row["file"] for row in compress(base.rows, has_artefact)}
+    in_base = {row["file"] for row in compress(base_samples.rows, has_artefact)}
     in_both = {row["file"] for partner, row in comparison.results.paired_rows if partner["file"] in in_base}
     return sorted(count.affected_files, key=lambda file: file in in_both)

@@ -1,12 +1,13 @@
 """The table of advice for a student that has not passed. A report shows the first row that applies, as "What to do".
 
-A row has a cause, a sentence, and for a fault of training a link into the manual. The cause is a test of `it`, the
-record of what is known about the verdict, and the sentence may quote that record. For example, this row
+A row has a condition, a sentence, and for a fault of training a link into the manual. Both the condition and the
+sentence read `it`, which is a `Failure` (failure.py) or an `Indecision` (indecision.py). A failure's `diagnosis` is a
+fixed sentence, such as STILL, "the student moves too little". For example, this row
 
     Advice(lambda it: it.diagnosis == STILL and it.run.method == "dmd", "{it.diagnosis}: use --method phased", MOTION)
 
 gives "the student moves too little: use --method phased (docs/symptoms.md)". To add advice, add a row, and keep the
-rows in the order of their importance. failure.py and indecision.py have the two records.
+rows in the order of their importance.
 """
 
 from collections.abc import Callable, Sequence
@@ -33,7 +34,7 @@ class Advice[Record]:
 
 
 def advise[Record](table: Sequence[Advice[Record]], it: Record) -> tuple[str, Link | None]:
-    """Return the sentence and the link of the first row that applies. A table's last row always does."""
+    """Return the sentence and the link of the first row that applies. Each table has a row for every case."""
     row = next(row for row in table if row.applies(it))
     sentence = row.sentence.format(it=it)
     if row.link:
@@ -198,8 +199,8 @@ WHILE_UNDECIDED: Sequence[Advice[Indecision]] = (
     Advice(lambda it: it.has_other_seed_count, "give both models the same --seeds{it.then_accept}"),
     # More samples would decide. Prompts that --limit has left out cost as much as more seeds, and show more.
     Advice(
-        lambda it: it.seeds_to_add,
-        "repeat the benchmark of both models with --seeds {it.seeds_to_add}{it.cost_of_seeds}{it.then_accept}",
+        lambda it: it.advised_seeds,
+        "repeat the benchmark of both models with --seeds {it.advised_seeds}{it.cost_of_seeds}{it.then_accept}",
     ),
     Advice(
         lambda it: it.is_out_of_reach,

@@ -26,12 +26,13 @@ MAX_P_VALUE = 0.05
 def cause_of(comparison: Comparison) -> Check | None:
     """Return the main reason why the student has not passed, or None if it has passed.
 
-    For an undecided verdict, that is the first of these:
+    For a failure, that is the first of `ranked_failures`. For an undecided verdict, it is the first of these:
 
     1. a count that blocks the pass;
     2. something that was not judged, unless a gate estimates a loss beyond its margin;
     3. an artefact that is notable, although it does not block the pass;
-    4. the most worrying undecided gate.
+    4. the most worrying undecided gate;
+    5. any other check that blocks the pass.
     """
     if comparison.verdict == FAILED:
         return ranked_failures(comparison)[0]
@@ -52,7 +53,10 @@ def blocking_checks(comparison: Comparison) -> list[Check]:
 
 
 def risen_artefacts(comparison: Comparison) -> list[Check]:
-    """Return the counts that do not block the pass but are worth a remark, the largest first."""
+    """Return the counts that do not block the pass but are worth a remark, the largest first.
+
+    A count is worth it if judging has marked it as `notable`, if it has new ruined samples, or if its rise is proven.
+    """
     risen = []
     for check, count in comparison.counts:
         has_new_ruins = count.name in TOTAL_FAILURES and count.stands_out  # blank, noisy or frozen samples
@@ -70,13 +74,19 @@ def _affected_samples(check: Check) -> int:
 def is_only_a_guess(artefact: str, result: Result) -> bool:
     """Return whether an artefact's detector only guesses from thumbnails at something that the result knows exactly.
 
-    That is so in pdmd's synthetic worlds, whose metric `fidelity` reads from the pixels what each sample shows.
+    That is so in pdmd's synthetic worlds, whose metric `fidelity` reads from the pixels what each sample shows. The
+    three artefacts are samples that look like another prompt's ("twin"), samples that show what the base shows for
+    another prompt ("stranger"), and clips that look like a sliding still picture ("dead").
     """
     return artefact in ("twin", "stranger", "dead") and result.metric("fidelity") is not None
 
 
 def _without_repeats(checks: Iterable[Check]) -> list[Check]:
-    """Return the checks with each fault once. Artefacts that were judged by one joint count are one fault."""
+    """Return only the first check of each fault. A check against the first baseline is a fault of its own.
+
+    A check `is_repeat` if another check has a better name for its fault. Several artefacts are also one fault if a
+    joint count has judged them together, which is then the `as_judged` of each.
+    """
     by_fault: dict[object, Check] = {}
     for check in checks:
         if not check.is_repeat:
@@ -183,7 +193,11 @@ def estimate_of(check: Check, comparison: Comparison) -> Estimate | None:
 
 
 def ranked_estimates(comparison: Comparison) -> list[Estimate]:
-    """Return the estimates of the undecided gates, the most worrying first. The suite's main metrics win a tie."""
+    """Return the estimates of the undecided gates, the most worrying first.
+
+    The order is: proven losses that are estimated beyond the margin, other estimates beyond the margin, estimates
+    beyond half of it, and the rest. Within each of these groups, the suite's main metrics come first.
+    """
 
     def concern(estimate: Estimate) -> tuple[bool, ...]:
         is_probable = estimate.is_beyond_margin and estimate.change.shows_a_loss

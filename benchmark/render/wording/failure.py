@@ -32,9 +32,11 @@ EARLIER_SHARE = 0.9
 class TrainingRun:
     """How pdmd has trained a student. The defaults stand for a student whose run is not at hand.
 
-    guidance         the teacher's highest CFG scale in training, or 1 without guidance
-    earlier_student  words for an earlier student that the run has kept, such as "an earlier checkpoint"
-    higher_shift     the next time shift to try, or 0 if there is none
+    guidance                the teacher's highest CFG scale in training, or 1 without guidance
+    earlier_student         words for an earlier student that the run has kept, such as "an earlier checkpoint"
+    higher_shift            the next time shift to try, or 0 if there is none
+    has_weight_of_paper     the setting `weight` has the paper's value, so "normalised" is still worth trying
+    loses_motion_over_time  the longer such a run trains, the less its student moves (reports/paper/length.md)
     """
 
     method: str = ""
@@ -50,8 +52,15 @@ class Failure:
     """One failed check, and the student that has failed it.
 
     diagnosis            what the check says about the student; empty if that is not known
+    is_function          the model is a user's Python function
     own_advice           advice that comes with the fault itself, as for swapped colours or wrongly paired files
-    title                the check's name in a sentence, such as "optical flow"
+
+    Only a failed gate sets the other fields:
+
+    title                the gate's name in a sentence, such as "optical flow"
+    worst_prompts        the ids of the prompts with the greatest loss, as text
+    is_speed             it is the gate on the speed
+    is_unmeasured        the gate has no values to compare
     has_too_few_prompts  a non-inferior gate has failed without any interval, so no loss is known
     metric_may_mislead   the figure for the subjects' motion may measure something else
     """
@@ -77,9 +86,11 @@ def failure_of(check: Check, comparison: Comparison) -> Failure:
     failure = diagnose(check.name, comparison.results.student.result)
     if check.count:
         return replace(failure, diagnosis=check.count.fault.diagnosis, own_advice=check.count.fault.advice)
+    if check is comparison.speed_gate:
+        return replace(failure, is_speed=True)
     change, doubt = change_of(check, comparison), comparison.subject_doubt
-    if change is None or check is comparison.speed_gate:
-        return replace(failure, title=check_title(check), is_speed=check is comparison.speed_gate, is_unmeasured=True)
+    if change is None:
+        return replace(failure, title=check_title(check), is_unmeasured=True)
     return replace(
         failure,
         title=check_title(check),
@@ -109,35 +120,48 @@ def diagnosis_of(name: str) -> str:
 
 
 def _training_run(student_folder: Path) -> TrainingRun:
+    """Read the run that has trained the student in this folder, which lies directly in the run's folder."""
     from pdmd.config.run_record.run_config import read_config  # slow to import, and most comparisons have no run
 
-    run = student_folder.parent
     try:
-        config, _ = read_config(run, check_plan=False)
+        config, _ = read_config(student_folder.parent, check_plan=False)
         guidance = read_student(student_folder).teacher.get("guidance")  # a number, a list of numbers, or None
         last_phase_start = sum(config.stage_lengths[:-1])
     except UserError:
         return TrainingRun()
     scales = guidance if isinstance(guidance, list) else [guidance]
-
-    # The students that the validation prefers to the final one come before the checkpoints of the last phase.
-    checkpoints = [path for path in (run / CHECKPOINTS).glob("step-*") if CHECKPOINT_NAME.fullmatch(path.name)]
-    steps = [int(path.stem.removeprefix("step-")) for path in checkpoints]
-    earlier_student = ""
-    if student_folder.name == STUDENT and best_students(run):
-        earlier_student = f"the earlier student {best_students(run)[0]}"
-    elif any(last_phase_start < step <= EARLIER_SHARE * max(steps) for step in steps):
-        earlier_student = "an earlier checkpoint"
-
-    # Both time shifts get one value, usually twice the lower: 4 and 4 become 8. Neither is lowered: 7 and 1 become 7.
-    lower, higher = sorted([config.shift, config.t_shift])
-    next_shift = max(DEFAULT_SHIFT, min(2 * lower, HIGHEST_TRIED_SHIFT), higher)
     has_critic = config.method not in get_args(Regression)  # only a critic has a weight
     return TrainingRun(
         method=config.method,
         guidance=max((scale for scale in scales if isinstance(scale, int | float)), default=1),
-        earlier_student=earlier_student,
-        higher_shift=next_shift if next_shift > lower and not config.grid else 0,
+        earlier_student=_earlier_student(student_folder, last_phase_start),
+        higher_shift=0 if config.grid else _higher_shift(config.shift, config.t_shift),  # a grid fixes the steps
         has_weight_of_paper=has_critic and config.weight in (None, "paper"),
         loses_motion_over_time=config.method == "sgts" and config.fake_samples != "finished",
     )
+
+
+def _earlier_student(student_folder: Path, last_phase_start: int) -> str:
+    """Return words for an earlier student of the same run that is worth trying, or "" if there is none.
+
+    The first choice is a student that the validation has preferred to the final one. The second is a checkpoint from
+    the last phase of training, which begins after `last_phase_start` updates.
+    """
+    run = student_folder.parent
+    if student_folder.name == STUDENT and best_students(run):  # STUDENT is the folder of the final student
+        return f"the earlier student {best_students(run)[0]}"
+    checkpoints = [path for path in (run / CHECKPOINTS).glob("step-*") if CHECKPOINT_NAME.fullmatch(path.name)]
+    steps = [int(path.stem.removeprefix("step-")) for path in checkpoints]
+    has_checkpoint = any(last_phase_start < step <= EARLIER_SHARE * max(steps) for step in steps)
+    return "an earlier checkpoint" if has_checkpoint else ""
+
+
+def _higher_shift(shift: float, t_shift: float) -> float:
+    """Return one value to try for both time shifts of a run, or 0 if it would raise neither.
+
+    It is twice the lower shift, but between DEFAULT_SHIFT and HIGHEST_TRIED_SHIFT: 4 and 4 become 8. It never lowers a
+    shift, so 7 and 1 become 7.
+    """
+    lower, higher = sorted([shift, t_shift])
+    next_shift = max(DEFAULT_SHIFT, min(2 * lower, HIGHEST_TRIED_SHIFT), higher)
+    return next_shift if next_shift > lower else 0

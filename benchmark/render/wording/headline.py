@@ -6,7 +6,7 @@
 
 A headline has up to two clauses. The suite's answer says how much the student keeps of what the suite measures, such as
 motion. The cause is the check that keeps the student from passing: a gate on a metric, or a `Count` of faulty samples.
-If both are about the same metric, the headline says it once.
+If both are about the same metric, the headline says it once. A pass has no cause, and its second clause is a doubt.
 """
 
 from dataclasses import dataclass
@@ -94,17 +94,21 @@ def headline_of(comparison: Comparison) -> Headline:
     if answer:
         finding = FORMS[verdict, news].format(cause=finding, answer=answer)
 
-    # If something was measured and is still undecided, the headline ends with what is lacking.
+    # If something was measured and is still undecided, the headline ends with what would decide it.
     is_measured = cause.count or change_of(cause, comparison)
-    if verdict == FAILED or not is_measured or isinstance(cause.count, MissingSamples):
-        return Headline(verdict, scope, finding)
-    n = prompt_count(comparison)
-    lacking = f"{counted(n, comparison.units)} {'is not enough' if n == 1 else 'are too few'}"
+    if verdict == UNDECIDED and is_measured and not isinstance(cause.count, MissingSamples):
+        finding += f"; {_what_is_lacking(cause, comparison)}"
+    return Headline(verdict, scope, finding)
+
+
+def _what_is_lacking(cause: Check, comparison: Comparison) -> str:
+    """Return the end of an undecided headline, such as "10 prompts are too few"."""
     if cause.count and cause.blocks_pass and cause.count.fault.advice:  # more prompts would not decide such a fault
-        lacking = f"look at the {results.sample_noun}"
-    elif results.is_over_seeds:
-        lacking = f"{results.seed_count} seeds are too few"
-    return Headline(verdict, scope, f"{finding}; {lacking}")
+        return f"look at the {comparison.results.sample_noun}"
+    if comparison.results.is_over_seeds:
+        return f"{comparison.results.seed_count} seeds are too few"
+    n = prompt_count(comparison)
+    return f"{counted(n, comparison.units)} {'is not enough' if n == 1 else 'are too few'}"
 
 
 def _describe(check: Check, comparison: Comparison) -> str:
@@ -147,34 +151,28 @@ def _suite_answer(comparison: Comparison, cause: Check) -> tuple[str, _News]:
         estimate = estimate_of(check, comparison) if check.name == change.metric else None
         if estimate and estimate.is_beyond_margin:
             return (loss_words(change) if change.judged.status == FAILED else str(estimate)), _News.BAD
-    # A moving camera may make up the flow, so the same holds for a loss in the subjects' motion.
+    # A moving camera can keep the flow up while the subjects freeze. Their loss then takes the place of the flow's.
     for check in comparison.current_checks:
         gate = check.outcome
         if change.quantity == FLOW and gate and gate.quantity == SUBJECT_MOTION and gate.is_beyond_margin:
             return ("" if check.name == cause.name else _describe(check, comparison)), _News.BAD
 
-    # Some figures must not reassure: one that artefacts may have raised, that of thumbnails (PICTURES_ALIKE), which
-    # miss many a collapse, and a bare difference such as "+0.02" whose gate has not passed.
+    # A figure that artefacts may have raised must not reassure.
     if may_be_inflated(change, comparison):
         topic = noun_of(change.on_basis(Basis.MEAN)) or "diversity"
         return f"its {topic} cannot be judged, as artefacts may inflate the metric", _News.NEUTRAL
+    # Nor must that of thumbnails, which miss many a collapse, or a bare "+0.02" whose gate has not passed.
     if change.metric == PICTURES_ALIKE or (change.judged.status != PASSED and not noun_of(change)):
         return "", _News.NEUTRAL
 
+    # Good news, if a gate has judged the figure. Beside a loss of the subjects' motion, say which motion is meant.
     area = "over the whole frame " if parse_name(cause.name).quantity == SUBJECT_MOTION else ""
     return area + kept_words(change), (_News.GOOD if change.judged.status else _News.NEUTRAL)
 
 
 def _headline_of_pass(comparison: Comparison, scope: str) -> Headline:
-    results = comparison.results
-
-    # Quote the suite's answer, or else the first share that a gate has judged. More sharpness is no merit.
-    candidates = [main_change(comparison)]
-    for change in changes_by_topic(comparison).values():
-        is_sharper = change.metric == SHARPNESS and change.judged.change > 0
-        if change.judged.status and share_kept(change) and not is_sharper:
-            candidates.append(change)
-    quoted = None if comparison.same_files else next(filter(None, candidates), None)
+    """Return a headline with one figure and at most one doubt. Unreadable files may add a second doubt."""
+    results, quoted = comparison.results, _change_to_quote(comparison)
     finding = kept_words(quoted) if quoted else ""
     if results.is_unchanged:
         finding = UNCHANGED
@@ -202,6 +200,19 @@ def _headline_of_pass(comparison: Comparison, scope: str) -> Headline:
     return Headline(PASSED, scope, finding, ", and ".join(shown))
 
 
+def _change_to_quote(comparison: Comparison) -> Change | None:
+    """Return the change that a pass quotes: the suite's answer, or else the first share that a gate has judged."""
+    if comparison.same_files:  # every share is then 100 %
+        return None
+    if main := main_change(comparison):
+        return main
+    for change in changes_by_topic(comparison).values():
+        is_sharper = change.metric == SHARPNESS and change.judged.change > 0  # which is no merit
+        if change.judged.status and share_kept(change) and not is_sharper:
+            return change
+    return None
+
+
 def _largest_proven_loss(comparison: Comparison, quoted: Change | None) -> Change | None:
     """Return the notable proven loss that uses up most of its gate's margin, unless `quoted` has said it already."""
     largest, largest_part = None, NOTABLE_PART_OF_MARGIN
@@ -209,7 +220,8 @@ def _largest_proven_loss(comparison: Comparison, quoted: Change | None) -> Chang
         if metric not in comparison.compared or gate.margin <= 0:
             continue
         for loss in gate.losses:
-            # "It keeps 90 % of the motion (85 to 95)" has also admitted a loss of 12 % in the typical prompt.
+            # Skip the quoted figure itself, and the metric's other figure if the quoted interval covers its loss. For
+            # example, "it keeps 90 % of the motion (85 to 95)" has admitted a loss of 12 % in the typical prompt too.
             if quoted and quoted.metric == metric:
                 is_admitted = quoted.shows_a_loss and loss.loss <= max(quoted.losses)
                 if quoted.judged.basis is loss.basis or is_admitted:

@@ -15,6 +15,7 @@ from ...judging.comparison import Comparison
 from ...judging.evidence import NotJudged
 from ...judging.gates import scales_of
 from ...metrics.sets.pairs import MAX_IMAGES
+from ...results.schema import Result
 from ...samples.rounds import SEED_ROUNDS
 from ...stats import ROUNDING
 from ...suites import FIRST_FRAMES, MOTION, SUITES, UNCONDITIONAL, load_prompts
@@ -29,8 +30,11 @@ LIMIT_OPTION = re.compile(r" --limit[ =](\d+)")
 
 @dataclass(frozen=True)
 class ShippedPrompts:
-    """The `count` prompts that come with pdmd for a suite, the `command` that lists them, and whether the student was
-    sampled with them."""
+    """The prompts that come with pdmd for a suite.
+
+    command   the command that lists them
+    was_used  the student was sampled with these prompts, and not with a user's file
+    """
 
     count: int = 0
     command: str = ""
@@ -41,15 +45,17 @@ class ShippedPrompts:
 class Indecision:
     """An undecided verdict.
 
-    is_unfinished  the benchmark samples in rounds, and its next round might decide
-    own_advice     advice that comes with a check that more samples would not decide, such as a missing network
-    needed         how many prompts would decide, or how many samples if there are no prompts; 0 if that is not known
-    roughly        the same number in words, such as " (roughly 200)"
-    max_prompts    the most prompts that the advice asks for
-    was_limited    --limit has left out some of the benchmark's prompts
-    seeds_to_add   the value for --seeds that would decide, or 0 if more seeds are not the advice
-    cost_of_seeds  such as " (about 4 min of sampling)"; empty if a model was not timed
-    then_accept    a reminder if the base is a baseline, which needs the further samples too
+    is_unfinished    the benchmark samples in rounds, and its next round might decide
+    stopped_early    the student's benchmark has stopped before its last round
+    own_advice       advice that comes with a check that more samples would not decide, such as a missing network
+    needed           how many prompts would decide, or how many samples if there are no prompts; 0 if that is not known
+    roughly          the same number in words, such as " (roughly 200)"
+    max_prompts      the most prompts that the advice asks for
+    is_out_of_reach  the samples that would decide are too many, or cannot be had
+    was_limited      --limit has left out some of the benchmark's prompts
+    advised_seeds    the value for --seeds that would decide, or 0 if more seeds are not the advice
+    cost_of_seeds    such as " (about 4 min of sampling)"; empty if a model was not timed
+    then_accept      a reminder if the base is a baseline, which needs the further samples too
     """
 
     is_unfinished: bool
@@ -64,7 +70,7 @@ class Indecision:
     was_limited: bool
     shipped: ShippedPrompts
     suite_has_more_prompts: bool
-    seeds_to_add: int
+    advised_seeds: int
     cost_of_seeds: str
     then_accept: str
 
@@ -78,39 +84,29 @@ def indecision_of(comparison: Comparison) -> Indecision:
     results, base, student = comparison.results, comparison.results.base, comparison.results.student
     _, samples_by_prompt = results.readable  # the student's
     prompt_count, seed_count = len(samples_by_prompt), min(map(len, samples_by_prompt.values()), default=1)
+    own_advice, shipped = _own_advice(comparison), _shipped_prompts(comparison)
+    was_limited = _was_limited(student.result, shipped)
 
-    # What would help without more samples?
-    own_advice = [check.evidence.advice for check in comparison.checks if isinstance(check.evidence, NotJudged)]
-    if results.format_mismatches:
-        own_advice.append(f"to include the pairs that were left out, {results.format_advice}")
-    own_advice += [check.count.fault.advice for check in blocking_checks(comparison) if check.count]
-
-    # How many prompts would decide? Samples without prompts are compared in groups, and not every model has more.
     needed = comparison.prompts_needed
     is_out_of_reach = needed * seed_count > MAX_ADVISED_SAMPLES
     if not comparison.has_prompts:
+        # Such samples are compared in groups, which take the place of prompts. Only an unconditional model has more.
         needed = int(needed * len(base.items) / len(base.by_prompt))
         is_out_of_reach = comparison.suite != UNCONDITIONAL or needed > MAX_IMAGES
 
-    # Where could they come from? A result does not record how long a user's file of prompts is. If the result has
-    # exactly --limit prompts, the file is taken to have more.
-    shipped, sampled = _shipped_prompts(comparison), student.result.made.prompts.n
-    limit = LIMIT_OPTION.search(str(student.result.measured.command))
-    was_limited = 0 < sampled < shipped.count if shipped.was_used else bool(limit and int(limit[1]) == sampled)
-
-    # Would more seeds do instead? They are only advised if pdmd can sample both models itself.
+    # More seeds are only advised if pdmd can sample both models itself, and if no other advice comes first.
     can_add_seeds = comparison.has_prompts and not (base.is_from_another_tool or student.is_from_another_tool)
-    seeds = seeds_needed(comparison) if can_add_seeds and not was_limited and not any(own_advice) else 0
-    seeds_to_add = seeds if seed_count < seeds <= MAX_ADVISED_SEEDS else 0
+    seeds = seeds_needed(comparison) if can_add_seeds and not was_limited and not own_advice else 0
+    advised_seeds = seeds if seed_count < seeds <= MAX_ADVISED_SEEDS else 0
     cost_of_seeds = ""
-    if seeds_to_add and base.result.speed and student.result.speed:
+    if advised_seeds and base.result.speed and student.result.speed:
         seconds_a_pair = base.result.speed.seconds + student.result.speed.seconds
         cost_of_seeds = f" (about {duration((seeds - seed_count) * prompt_count * seconds_a_pair)} of sampling)"
 
     return Indecision(
         is_unfinished=comparison.is_unfinished,
         stopped_early=student.result.stopped_early,
-        own_advice=next(filter(None, own_advice), ""),
+        own_advice=own_advice,
         has_prompts=comparison.has_prompts,
         has_other_seed_count=comparison.has_prompts and results.has_other_seed_count,
         needed=needed,
@@ -120,10 +116,29 @@ def indecision_of(comparison: Comparison) -> Indecision:
         was_limited=was_limited,
         shipped=shipped,
         suite_has_more_prompts=shipped.count > (prompt_count if shipped.was_used else 0),
-        seeds_to_add=seeds_to_add,
+        advised_seeds=advised_seeds,
         cost_of_seeds=cost_of_seeds,
         then_accept="; then make the base's new result the baseline with --accept" if base.result.is_baseline else "",
     )
+
+
+def _own_advice(comparison: Comparison) -> str:
+    """Return the first piece of advice that would help without more samples, or "" if there is none."""
+    advice = [check.evidence.advice for check in comparison.checks if isinstance(check.evidence, NotJudged)]
+    if comparison.results.format_mismatches:
+        advice.append(f"to include the pairs that were left out, {comparison.results.format_advice}")
+    advice += [check.count.fault.advice for check in blocking_checks(comparison) if check.count]
+    return next(filter(None, advice), "")
+
+
+def _was_limited(student: Result, shipped: ShippedPrompts) -> bool:
+    """Return whether --limit has left out some prompts of the student's benchmark."""
+    sampled = student.made.prompts.n
+    if shipped.was_used:
+        return 0 < sampled < shipped.count
+    # A result does not record how long a user's file is. If it has exactly --limit prompts, the file probably has more.
+    limit = LIMIT_OPTION.search(str(student.measured.command))
+    return limit is not None and int(limit[1]) == sampled
 
 
 def seeds_needed(comparison: Comparison) -> int:
@@ -138,12 +153,13 @@ def seeds_needed(comparison: Comparison) -> int:
     if not results.has_halves:  # one seed, or too many samples are absent
         return SEED_ROUNDS[-1] if results.is_whole_large_suite else 0
     clips = values_by_clip(results, [gate.metric]).get(gate.metric)
-    worst_loss = scales_of(clips).get(gate.losses[0].basis) if clips else None
+    worst_loss = scales_of(clips).get(gate.losses[0].basis) if clips else None  # a gate lists its worst loss first
     if worst_loss is None or not worst_loss.n:
         return 0
 
-    # Both figures are shares of the present variance. For example, twice the prompts would remove 1/2 of it. If 3/4 of
-    # it is between seeds, then 3 times the seeds do the same, since they leave 1/4 + (3/4) / 3 = 1/2.
+    # The prompts that would decide remove the share `to_remove` of the present variance. Seeds only reduce the share
+    # `between_seeds`: k times the seeds remove between_seeds * (1 - 1/k), and the last line solves that for k.
+    # For example, twice the prompts remove 1/2. If 3/4 of the variance is between seeds, k is 3.
     _, samples_by_prompt = results.readable
     to_remove = 1 - len(samples_by_prompt) / comparison.prompts_needed
     between_seeds = 1.0 if results.is_over_seeds else worst_loss.share_between_seeds
@@ -160,6 +176,7 @@ def _rounded_up(needed: int, suite_size: int) -> int:
 
 
 def _shipped_prompts(comparison: Comparison) -> ShippedPrompts:
+    """Return the suite's own prompts for the student's domain, such as "sprites". A suite may have none."""
     student = comparison.results.student
     # For another tool's clips, the suite "motion" is only a guess. Equal first frames show image-to-video.
     was_guessed = comparison.suite == MOTION.name and student.is_from_another_tool

@@ -28,18 +28,19 @@ def by_loss(change: Change, comparison: Comparison) -> list[PromptChange]:
     elif basis is Basis.AT_EQUAL_CONTRAST:
         gains = contrast_gain(comparison.results, [prompt.id for prompt in prompts])  # student's over base's
         assert gains is not None  # the gate has used them
-        # Sharpness grows with the square of the contrast.
+        # Sharpness grows with the square of the contrast, so at equal contrast the student has student / gain ** 2.
         pairs = zip(prompts, gains, strict=True)
         prompts = [replace(prompt, loss=prompt.loss + 2 * math.log(gain)) for prompt, gain in pairs]
 
     # Equal losses are common, as among frozen clips or in a yes-or-no metric. The larger difference then comes first,
     # and after that the prompt that has lost more in the metric that the suite asks about.
     main = main_change(comparison)
-    by_main_metric = by_loss(main, comparison) if main and main.metric != change.metric else []
+    by_main_metric = by_loss(main, comparison) if main and main.metric != change.metric else []  # recurses only once
     rank = {prompt.id: number for number, prompt in enumerate(by_main_metric)}
 
     def worst_first(prompt: PromptChange) -> tuple[float, float, int]:
-        return -round(prompt.loss, 9), -abs(prompt.base - prompt.student), rank.get(prompt.id, len(rank))
+        loss = round(prompt.loss, 9)  # so that a rounding error breaks no tie
+        return -loss, -abs(prompt.base - prompt.student), rank.get(prompt.id, len(rank))
 
     return sorted(prompts, key=worst_first)
 

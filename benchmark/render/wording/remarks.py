@@ -33,39 +33,47 @@ LARGE_CHANGE = 1.2  # contrast, colour or brightness gets a remark if it rises o
 
 def remarks_of(comparison: Comparison) -> list[str]:
     """Return all remarks on a student: further reasons for its verdict, its `reservations`, and changes of tone."""
+    return _further_reasons(comparison) + reservations(comparison) + _tone_remarks(comparison)
+
+
+def _further_reasons(comparison: Comparison) -> list[str]:
+    """Return lines on what keeps the student from passing, besides what the headline says."""
     cause, main = cause_of(comparison), main_change(comparison)
 
-    # The first few counts that keep the student from passing get a line each, with examples.
+    # The first few counts get a line each, with examples.
     reasons = ranked_failures(comparison) if comparison.verdict == FAILED else blocking_checks(comparison)
     counts = [check for check in reasons if check.count][:MAX_COUNT_REMARKS]
     lines = [_with_examples(check, is_in_headline=check is cause) for check in counts]
 
-    # All other failures share one line. An undecided student gets a line for each estimate beyond its margin, except
-    # for the two that the headline has: the cause, and the suite's main metric.
+    # All other failures share one line.
     if comparison.verdict == FAILED:
-        if others := [check_title(check) for check in reasons if check is not cause and check not in counts]:
-            lines.insert(0, f"it also fails on {with_and(others)}")
-    else:
-        for estimate in ranked_estimates(comparison):
-            is_main = main is not None and estimate.check.name == main.metric and not estimate.check.since_first
-            if estimate.is_beyond_margin and estimate.check is not cause and not is_main:
-                lines.append(str(estimate))
+        others = [check_title(check) for check in reasons if check is not cause and check not in counts]
+        return [f"it also fails on {with_and(others)}", *lines] if others else lines
 
-    lines += reservations(comparison)
+    # Each undecided gate whose estimate is beyond its margin gets a line. The headline has two of them already: the
+    # cause, and the suite's main metric.
+    for estimate in ranked_estimates(comparison):
+        is_main = main is not None and estimate.check.name == main.metric and not estimate.check.since_first
+        if estimate.is_beyond_margin and estimate.check is not cause and not is_main:
+            lines.append(str(estimate))
+    return lines
 
-    # The proven and large changes of tone share the last line, such as "it has 32 % more colour".
+
+def _tone_remarks(comparison: Comparison) -> list[str]:
+    """Return one line on all proven and large changes of tone, such as "it has 32 % more colour", or no line."""
     tones = []
     for tone in comparison.tone:
         is_proven = tone.interval is not None and (tone.interval.low > 0 or tone.interval.high < 0)
         if is_proven and not 1 / LARGE_CHANGE < 1 + tone.change < LARGE_CHANGE:
             size = amount(abs(tone.change), Ratio.name)
             tones.append(f"{size} {'more' if tone.change > 0 else 'less'} {tone.aspect}")
-    return [*lines, f"it has {with_and(tones)}"] if tones else lines
+    return [f"it has {with_and(tones)}"] if tones else []
 
 
 def reservations(comparison: Comparison) -> list[str]:
     """Return the remarks that neither the verdict nor a table shows. A report of several students has only these."""
-    cause, doubt = cause_of(comparison), headline_of(comparison).doubt  # the `doubt` follows the "but" of a pass
+    # The headline has the `cause`, or after a pass the `doubt` that follows its "but". No remark repeats them.
+    cause, doubt = cause_of(comparison), headline_of(comparison).doubt
 
     # Artefacts that have become more frequent, but do not block the pass.
     lines = []
@@ -101,7 +109,7 @@ def _with_examples(check: Check, is_in_headline: bool) -> str:
     """
     assert check.count
     prompts, files = check.count.as_judged.prompts, check.count.as_judged.affected_files
-    # In a folder without prompts, some ids are the names of files. Do not mix them with other ids.
+    # The examples are prompts' ids. In a folder without prompts some ids are files' names, and then all examples are.
     examples = listed(prompts if set(prompts).isdisjoint(files) else files)
     if is_in_headline:
         return f"{check.title}: {examples}"

@@ -5,7 +5,7 @@ topic that the suite asks about, and `share_kept` turns a change into a share of
 share, such as a similarity, is described by its difference.
 
 A `Change` may have several figures, such as the mean flow and the typical prompt's flow. The functions here describe
-the figure `change.judged`, and `as_quoted` chooses it.
+the figure `change.judged`, and `as_quoted` chooses it. A figure has a `status` only if a gate has judged it.
 """
 
 import math
@@ -40,7 +40,8 @@ def main_change(comparison: Comparison) -> Change | None:
     changes = [by_topic[topic] for topic in topics if topic in by_topic]
     if not comparison.results.has_seeds:  # a similarity then compares different prompts
         changes = [change for change in changes if change.metric not in SIMILARITIES]
-    return min(changes, key=lambda change: not change.judged.status, default=None)  # only a gate gives a status
+    gated = [change for change in changes if change.judged.status]
+    return next(iter(gated or changes), None)
 
 
 def changes_by_topic(comparison: Comparison) -> dict[str, Change]:
@@ -56,8 +57,14 @@ def changes_by_topic(comparison: Comparison) -> dict[str, Change]:
 def as_quoted(change: Change) -> Change:
     """Return the change with `judged` set to the figure that reports quote.
 
-    That is usually the main figure, such as the mean flow. The gate's worst figure stays if it is undecided, or if its
-    status differs from the main figure's, as when the mean flow passes and the typical prompt's flow fails.
+    A change comes with its gate's worst figure as `judged`. Reports prefer the main figure, such as the mean flow, but
+    only if it explains the gate's status:
+
+        mean flow  typical prompt  quoted
+        passed     passed          the mean
+        failed     failed          the mean
+        passed     failed          the typical prompt
+        undecided  undecided       the worse of the two
     """
     worst, main = change.judged, change.main_figure
     main_explains_gate = worst.status != UNDECIDED and worst.status == main.status
@@ -75,7 +82,10 @@ def noun_of(change: Change) -> str:
 
 
 def estimated_share(change: Change) -> float | None:
-    """Return the judged figure as a share of the base, or None if the base has nothing to lose."""
+    """Return the judged figure as a bare share of the base, or None if the base has nothing to lose.
+
+    Sentences use it where `share_kept` may give nothing, as with too few prompts for an interval.
+    """
     base = 1.0 if change.scale == Ratio.name else change.base  # a ratio is relative to the base already
     return max(0.0, 1 + change.judged.change / base) if base > 0 and not change.has_still_base else None
 
@@ -115,7 +125,11 @@ def has_risen_too_far(change: Change) -> bool:
 
 
 def may_be_inflated(change: Change, comparison: Comparison) -> bool:
-    """Return whether artefacts may have raised a metric of motion or diversity, as flicker raises the optical flow."""
+    """Return whether artefacts may have raised a metric of motion or diversity, as flicker raises the optical flow.
+
+    That is so if one of the MIMICKING_ARTEFACTS blocks the pass. It is also so if the metric shows a gain, while the
+    student fails on quality or has samples with values that no good student reaches (INFLATED).
+    """
     if change.metric not in (*TOPICS["motion"], *TOPICS["diversity"], *TOPICS["factors"]):
         return False
     blocking_faults = {count.name for check, count in comparison.counts if check.blocks_pass}

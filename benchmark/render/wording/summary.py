@@ -41,6 +41,7 @@ def statements(comparison: Comparison, with_repeats: bool = False) -> list[State
     for metric in dict.fromkeys([*comparison.metric_gates, *changes]):
         gate = comparison.metric_gates.get(metric)
         lines.append(Statement(metric, gate.status if gate else "", metric_words(changes.get(metric), gate)))
+    # A `Check` is a statement too.
     lines += [check for check, _ in comparison.counts if check.blocks_pass and (with_repeats or not check.is_repeat)]
     if comparison.speed_gate or comparison.speedup:
         lines.append(comparison.speed_gate or Statement(SPEED, "", str(comparison.speedup)))
@@ -62,7 +63,7 @@ def further_findings(comparison: Comparison) -> list[str]:
     lines = [str(line) for line in statements_since_first(comparison)]
     lines += [str(Statement(preference.name, status="", text=str(preference))) for preference in comparison.people]
     student = comparison.results.student.result
-    if not is_undistilled(student):  # its name has its solver already
+    if not is_undistilled(student):  # an undistilled teacher's name has its sampler already
         lines += other_sampling(comparison.results.base.result, student)
     return lines
 
