@@ -43,11 +43,17 @@ def clip_preview(path: Path, side: int) -> str:
 
 
 def image_preview(path: Path, side: int) -> str:
-    return picture_uri(shrunk(read_through(path, lambda clip: clip.pick([0])[0]), side))
+    """Return a copy of an image with a short side of at most `side` pixels, as a data URL."""
+    image = read_through(path, lambda clip: clip.pick([0])[0])  # an image is read as a clip of one frame
+    return picture_uri(shrunk(image, side))
 
 
 def encode(path: Path, copy: Path, side: int | None = None, size: Size | None = None) -> None:
-    """Re-encode a clip for browsers, at `size` if given. With a `side`, the copy is shrunk and compressed harder."""
+    """Write a copy of the clip at `path` that browsers can play, into the file `copy`.
+
+    With a `side`, the copy is a preview: it is shrunk to that short side in pixels, and compressed harder. With a
+    `size`, its frames are resized to that size, as the blind page needs for two clips that must look alike.
+    """
 
     def frames(clip: Clip) -> Iterator[np.ndarray]:
         for frame in clip:

@@ -18,7 +18,7 @@ from pdmd.errors import visible
 from pdmd.io.console.terminal import print_for_people, width_for_tables
 
 from .markdown_text import escape, folded, grid, with_code
-from .markup import split_commands
+from .suggested_commands import split_commands
 
 MIN_TITLE_WIDTH = 12  # characters; in a terminal with less room, a table wraps after all
 
@@ -111,6 +111,7 @@ def _terminal_table(findings: Findings, width: int) -> Table:
     room_for_titles = max(MIN_TITLE_WIDTH, width - width_without_titles)
     other_columns_wrap = room_for_titles == MIN_TITLE_WIDTH
 
+    # rich puts one space between two columns, and the padding on a cell's right adds the rest of the gap.
     table = Table(box=box.SIMPLE, padding=(0, gap - 1, 0, 0), show_edge=False, pad_edge=False)
     for index, name in enumerate(findings.head):
         wraps = findings.titles_wrap if index == 0 else other_columns_wrap
@@ -153,7 +154,14 @@ def with_commands(text: str) -> Group:
 
 def bullets(items: Sequence[str], red: Collection[int] = ()) -> Group:
     """Return a list with a dash before each item. An item that wraps stays indented, and a command that it suggests
-    gets a separate line. `red` has the indices of the items that are red."""
+    gets a separate line. `red` has the indices of the items that are red.
+
+    For example, the item "to check, run: pdmd doctor; then retry" becomes:
+
+        - to check, run:
+            pdmd doctor
+          then retry
+    """
     lines: list[RenderableType] = []
     for index, item in enumerate(items):
         style = "red" if index in red else ""

@@ -7,12 +7,13 @@ import html
 import re
 from collections.abc import Iterable, Sequence
 
-from .markup import split_commands
 from .public_text import public
+from .suggested_commands import split_commands
 
 #: The start of anything that GitHub turns into a link or a notification: @name, mail and web addresses, issues.
 #: An empty HTML comment after the match prevents that, and is invisible.
 AUTOLINK = re.compile(r"@(?=\S)|www(?=\.)|:(?=//)|#(?=\d)|GH-(?=\d)", re.IGNORECASE)
+SPECIAL_CHARACTER = re.compile(r"[\\`*_{}\[\]#!|<>&~$]")
 
 
 def escape(text: str) -> str:
@@ -21,15 +22,16 @@ def escape(text: str) -> str:
     The text then has no effect as markup, HTML, mathematics or a link, and does not notify the people or issues that it
     seems to name.
     """
-    text = re.sub(r"([\\`*_{}\[\]#!|<>&~$])", r"\\\1", public(" ".join(text.split())))
-    return AUTOLINK.sub(r"\g<0><!-- -->", text)
+    one_line = public(" ".join(text.split()))  # without this machine's paths, credentials and control characters
+    with_backslashes = SPECIAL_CHARACTER.sub(r"\\\g<0>", one_line)
+    return AUTOLINK.sub(r"\g<0><!-- -->", with_backslashes)
 
 
 def code(text: str) -> str:
     """Return any text as inline code. The backticks around it outnumber any run of backticks within it."""
     longest_run = max(map(len, re.findall("`+", text)), default=0)
     fence = "`" * (longest_run + 1)
-    space = " " if longest_run else ""
+    space = " " if longest_run else ""  # keeps a backtick at the text's edge apart from the fence
     return f"{fence}{space}{public(text)}{space}{fence}"
 
 

@@ -7,7 +7,6 @@ content security policy that blocks everything from outside.
 import base64
 import hashlib
 import os
-import re
 from collections.abc import Mapping
 from functools import cache
 from pathlib import Path
@@ -22,22 +21,19 @@ from ...judging.checks import FAILED, PASSED, UNDECIDED, word
 from ...metrics.table import title
 from . import charts
 from .public_text import public
+from .suggested_commands import split_commands
 
 if TYPE_CHECKING:
     from jinja2 import Environment
-
-#: A value in a command, as `shlex.quote` writes it: 'it'"'"'s' stands for it's. An apostrophe inside a word opens none.
-QUOTED = r"""(?<=[ =])'(?:[^']|'"'"')*'|(?<=[ =])"[^"]*\""""
-#: A command that a sentence suggests after a colon, as in "run: pdmd doctor; then retry". It ends at the next semicolon
-#: outside of QUOTED values, unless it is a shell loop of the form "(to=...; done)".
-COMMAND = re.compile(rf": ((?:pdmd|python -m pdmd|hf) (?:{QUOTED}|[^;])+|\(to=.+; done\))(?:; )?")
 
 
 def render(template: str, linked: bool = False, style: str = "style.css.j2", script: str = "", **context: Any) -> str:
     """Return the HTML page that a template makes of the variables in `context`.
 
     `template`, `style` and the optional `script` name files in render/templates. The style sheet and the script become
-    part of the page. `linked` says that the page links to its samples, as the page of a report does.
+    part of the page, and the template gets their text as the variables `style` and `script`.
+
+    `linked` says that the page links to its samples, as the page of a report does.
     """
     inline = {"style": _environment().get_template(style).render()}
     if script:
@@ -74,27 +70,18 @@ def _environment() -> Environment:
         lstrip_blocks=True,
     )
     env.filters |= {
-        "visible": public,
+        "visible": public,  # reveals control characters, and also hides paths and credentials
         "isolated": isolated,
         "with_code_blocks": with_code_blocks,
         "metric_title": title,
     }
     env.globals |= {
-        "word": word,
+        "word": word,  # a check's status in the words of a report
         "status_class": {PASSED: "good", UNDECIDED: "unsure", FAILED: "bad"}.get,  # the class that gives the colour
         "figure": charts.figure,
         "tick_text": charts.tick_text,
     }
     return env
-
-
-def split_commands(text: str) -> tuple[list[tuple[str, str]], str]:
-    """Split a text at the commands that it suggests. Return a list of (preceding words, command), and the rest.
-
-    For example, "to check, run: pdmd doctor; then retry" gives [("to check, run", "pdmd doctor")] and "then retry".
-    """
-    *parts, rest = COMMAND.split(text)  # words and commands in turn
-    return list(zip(parts[::2], parts[1::2], strict=True)), rest
 
 
 def isolated(value: object) -> Markup:

@@ -13,10 +13,12 @@ from ...results.provenance import without_credentials
 
 #: A path begins a word. So there is none in "runs/a", "24/1" or "https://example.org".
 WORD_START = r"(?<![\w.:/\\~-])"
+#: A folder's name ends here. So /home/jane is not found in /home/janet, /home/jane-2 or /home/jane.old.
+NAME_END = r"(?![\w-]|\.\w)"
 #: The start of an absolute path: "/" or "C:\".
 ROOT = re.compile(rf"{WORD_START}(?:/|[A-Za-z]:[\\/])")
 SEPARATOR = re.compile(r"[\\/]")
-#: Further folders of a path, which may have been deleted.
+#: Any number of folders without spaces in their names, such as "runs/wan/".
 FOLDERS = re.compile(r"(?:[^\s\\/]+[\\/])*")
 
 
@@ -30,19 +32,22 @@ def public(value: object) -> str:
     if not ROOT.search(text):
         return visible(text)
     short_names = {os.path.expanduser("~"): "~", os.getcwd(): "."}
-    for folder in sorted(short_names, key=len, reverse=True):  # either may lie in the other
+    for folder in sorted(short_names, key=len, reverse=True):  # the inner folder first, if one lies in the other
         text = _with_short_name(text, folder, short_names[folder])
     return visible(_without_folders(text))
 
 
 def _with_short_name(text: str, folder: str, name: str) -> str:
-    """Return a text with `name` in place of a folder. The name "." is left out before a separator."""
+    """Return a text with `name` in place of a folder.
+
+    With the name "~", /home/jane/runs becomes ~/runs. With the name ".", it becomes runs, and /home/jane becomes ".".
+    """
     if folder == os.path.dirname(folder):  # it is the root, which holds every path
         return text
-    start = WORD_START + re.escape(folder)
+    pattern = WORD_START + re.escape(folder)
     if name == ".":
-        text = re.sub(rf"{start}[\\/]", "", text)
-    return re.sub(rf"{start}(?![\w-]|\.\w)", name, text)
+        text = re.sub(pattern + SEPARATOR.pattern, "", text)
+    return re.sub(pattern + NAME_END, name, text)
 
 
 def _without_folders(text: str) -> str:
@@ -52,16 +57,26 @@ def _without_folders(text: str) -> str:
     """
     pieces, position = [], 0
     while root := ROOT.search(text, position):
-        end = root.end()  # moves past each folder that exists
-        for separator in SEPARATOR.finditer(text, root.end()):  # a folder's name may have spaces
-            if not os.path.isdir(text[root.start() : separator.end()]):
-                break
-            end = separator.end()
-        if end == root.end():  # no path, so the text stays
-            pieces.append(text[position:end])
-            position = end
-        else:
+        end = _end_of_existing_folders(text, root)
+        if end is None:  # no path, so the text stays
+            pieces.append(text[position : root.end()])
+            position = root.end()
+        else:  # skip the folders that exist, and any folders after them, which may have been deleted
             pieces.append(text[position : root.start()])
             deleted_folders = FOLDERS.match(text, end)
             position = deleted_folders.end() if deleted_folders else end
     return "".join(pieces) + text[position:]
+
+
+def _end_of_existing_folders(text: str, root: re.Match[str]) -> int | None:
+    """Return the index after the last existing folder of the path that begins at `root`, or None if none exists.
+
+    In "see /my data/gone/a.mp4", that is the index of "gone" if only "/my data/" exists. Only the disk can tell that
+    this space belongs to the path.
+    """
+    end = None
+    for separator in SEPARATOR.finditer(text, root.end()):
+        if not os.path.isdir(text[root.start() : separator.end()]):
+            break
+        end = separator.end()
+    return end

@@ -16,7 +16,8 @@ from typing import Any, ClassVar
 from rich.console import Console
 
 from ...judging.checks import FAILED, NOT_MEASURED, PASSED, UNDECIDED, CheckedResult, Statement
-from . import findings, markup
+from . import findings as findings_layout
+from . import markup
 from .findings import Findings
 from .public_text import public
 
@@ -36,6 +37,7 @@ class Reporter[Result: CheckedResult[Any]](ABC):
     """Writes a `comparison`. An undecided verdict is a failure in JUnit XML, unless `allow_undecided` is set."""
 
     template: ClassVar[str]  # the page's template, which extends findings.html.j2
+    # Programs read the JSON and the JUnit XML, so each kind of comparison keeps the layout that it was released with.
     json_layout: ClassVar[Mapping[str, Any]] = {"indent": 1, "ensure_ascii": False}  # arguments of json.dumps
     has_junit_root: ClassVar[bool] = True  # whether an element `testsuites` holds the suites
 
@@ -66,20 +68,24 @@ class Reporter[Result: CheckedResult[Any]](ABC):
         return {}
 
     def cases_since_first(self) -> Sequence[Statement]:
-        """Return the test cases of the checks against the first baseline, if there are any."""
+        """Return the test cases of the checks against the first baseline, if there are any.
+
+        A student is judged against the first result that a project accepted too, because small losses add up.
+        """
         return []
 
     def show(self, console: Console | None = None, quiet: bool = False) -> None:
         """Print the findings, or with `quiet` only their headline."""
         on_screen = self.findings(Medium.SCREEN)
         if quiet:
-            findings.show_headlines([on_screen.headline], console)
+            findings_layout.show_headlines([on_screen.headline], console)
         else:
-            findings.show(on_screen, console)
+            findings_layout.show(on_screen, console)
 
     def markdown(self) -> str:
         """Return the findings as Markdown, for a pull-request comment or a job summary."""
-        return findings.markdown(self.findings(Medium.MARKDOWN), UNDECIDED_FAILS.text if self.undecided_fails else "")
+        alert = UNDECIDED_FAILS.text if self.undecided_fails else ""
+        return findings_layout.markdown(self.findings(Medium.MARKDOWN), alert)
 
     def junit(self) -> str:
         """Return the checks as JUnit XML.

@@ -37,13 +37,17 @@ def names_finished_student(name: str, checkpoints: Iterable[Checkpoint]) -> bool
 
 
 def _pdmd_checkpoints(names: Sequence[str]) -> dict[str, Checkpoint]:
-    matches = filter(None, map(CHECKPOINT.fullmatch, names))
-    checkpoints = {match.string: Checkpoint(match["run"], int(match["step"])) for match in matches}
+    checkpoints = {}
+    for name in names:
+        if match := CHECKPOINT.fullmatch(name):
+            checkpoints[name] = Checkpoint(match["run"], int(match["step"]))
+
     # A name such as best-000500 does not say which run it is from, so it can only be placed if there is a single run.
     runs = list({checkpoint.run for checkpoint in checkpoints.values()})
     if len(runs) == 1:
-        for match in filter(None, map(SAVED_STUDENT.fullmatch, names)):
-            checkpoints[match.string] = Checkpoint(runs[0], int(match["step"]))
+        for name in names:
+            if match := SAVED_STUDENT.fullmatch(name):
+                checkpoints[name] = Checkpoint(runs[0], int(match["step"]))
     return checkpoints
 
 
@@ -52,9 +56,10 @@ def _other_checkpoints(names: Sequence[str]) -> dict[str, Checkpoint]:
 
     They must be at least half of all names, or a few commit hashes that have only digits would pass for a run.
     """
+    names_by_run = grouped(names, lambda name: NUMBER.sub("#", name))  # such a run is called "checkpoint-#"
     checkpoints = {}
-    for run, members in grouped(names, lambda name: NUMBER.sub("#", name)).items():
-        for name, step in _steps_in(members).items():
+    for run, run_names in names_by_run.items():
+        for name, step in _steps_in(run_names).items():
             checkpoints[name] = Checkpoint(run, step)
     return checkpoints if 2 * len(checkpoints) >= len(names) else {}
 
@@ -65,12 +70,14 @@ def _steps_in(names: Sequence[str]) -> dict[str, int]:
     The result is empty if a step repeats, or if another number falls while the step rises. So epoch1-500 and
     epoch2-1000 are checkpoints, but the dates 11-30 and 12-01 are not.
     """
-    numbers = [tuple(map(int, NUMBER.findall(name))) for name in names]
-    columns = zip(*numbers, strict=False)  # the first number of every name, then the second, and so on
+    numbers = [tuple(map(int, NUMBER.findall(name))) for name in names]  # such as (1, 500), (2, 1000)
+    columns = zip(*numbers, strict=False)  # such as (1, 2), (500, 1000)
     varying = [column for column in columns if len(set(column)) > 1]
-    if not varying or len(set(varying[-1])) < len(names):
+    if not varying:
         return {}
     steps = varying[-1]
+    if len(set(steps)) < len(steps):
+        return {}
     for column in varying:
         by_step = [number for _, number in sorted(zip(steps, column, strict=True))]
         if by_step != sorted(by_step):

@@ -1,4 +1,8 @@
-"""Writes history.html and history.png, which have a curve for each metric of each suite."""
+"""Writes history.html and history.png, which have a curve for each metric of each suite.
+
+A `Point` is one result or baseline, and the points of a suite are already in order from left to right (points.py). A
+`Curve` is the chart of one metric. It has a `Dot` for each point that has this metric, and lines between some dots.
+"""
 
 import math
 from collections.abc import Mapping, Sequence
@@ -54,7 +58,7 @@ def write(by_suite: Mapping[str, Sequence[Point]], out: Path, prompt: str | None
 
 @dataclass(frozen=True)
 class Dot:
-    """One point's value on a curve. A point is one result or baseline (points.py).
+    """One point's value on a curve.
 
     place   the point's index, which is its position on the x axis
     before  the earlier dot from which a line leads here, if any
@@ -86,15 +90,20 @@ def curves(points: Sequence[Point]) -> list[Curve]:
 
 
 def _curve(points: Sequence[Point], name: str) -> Curve:
-    """Return the curve of one metric. It joins comparable points of the same `line`, such as a run's checkpoints."""
+    """Return the curve of one metric.
+
+    A line leads to each dot from the previous dot of its series, such as a run's previous checkpoint, if their values
+    are comparable. A point without a series stands alone.
+    """
     dots = []
-    last_of_line: dict[str, Dot] = {}
+    last_of_series: dict[str, Dot] = {}
     for place, point in enumerate(points):
         if metric := point.metrics.get(name):
-            last = last_of_line.get(point.line)
-            is_joined = point.line and last and _are_comparable(last.metric, metric)
-            dots.append(Dot(point, place, metric, last if is_joined else None))
-            last_of_line[point.line] = dots[-1]
+            previous = last_of_series.get(point.series) if point.series else None
+            is_joined = previous is not None and _are_comparable(previous.metric, metric)
+            dot = Dot(point, place, metric, before=previous if is_joined else None)
+            dots.append(dot)
+            last_of_series[point.series] = dot
     ends = list(chain.from_iterable(dot.ends for dot in dots))
     return Curve(name, axis(min(ends), max(ends)), dots)
 
@@ -102,7 +111,7 @@ def _curve(points: Sequence[Point], name: str) -> Curve:
 def _are_comparable(old: Metric, new: Metric) -> bool:
     """Return whether two values have the same estimator, format of frames, and about the same number of prompts."""
     has_same_format = all(old.details.get(key) == new.details.get(key) for key in CURVE_DETAILS)
-    fewer_prompts, more_prompts = sorted([old.n + old.missing, new.n + new.missing])
+    fewer_prompts, more_prompts = sorted([old.n + old.missing, new.n + new.missing])  # with a value or not
     return old.estimator == new.estimator and has_same_format and fewer_prompts >= MIN_PROMPT_SHARE * more_prompts
 
 

@@ -1,8 +1,10 @@
 """Reads results and baselines into the points of a history, from left to right. Each suite has its own history.
 
 A baseline is a result that the user has accepted with --accept. Its file also remembers the baselines that it has
-replaced, so it gives a point for each of them, in the order of acceptance. Checkpoints are ordered by their steps, and
-all other results by the time at which they were measured.
+replaced, so it gives a point for each of them. The points have one of two orders:
+
+- Usually they go by time. A baseline stands at the time of its acceptance, and another result at that of its measuring.
+- If the results are checkpoints of training runs, the baselines come first, and the checkpoints follow by their steps.
 """
 
 import heapq
@@ -31,8 +33,10 @@ class Point:
 
     created      when it was measured, in ISO format
     commit       the start of the commit of pdmd that measured it
-    stored       its metrics, with both means of the sharpness if they are known
-    line         a chart joins the points of one line, such as a run's checkpoints. "" leaves the point alone
+    stored       its metrics. Beside the sharpness, they may have its geometric mean (GEOMETRIC), which is then shown
+                 in its place
+    series       a chart joins the points that have the same text here: the checkpoints of one run, the baselines of
+                 one file, or all results that go by date. A point with "" is joined to no other
     path         its result.json; None for a baseline that was replaced
     accepted     when it became the baseline, and `reason` says why
     is_rollback  whether it brought an earlier baseline back
@@ -42,7 +46,7 @@ class Point:
     created: str
     commit: str
     stored: Sequence[Metric]
-    line: str = "by date"
+    series: str = "by date"
     path: Path | None = None
     is_baseline: bool = False
     accepted: str = ""
@@ -86,29 +90,38 @@ def histories(paths: Iterable[Path]) -> dict[str, list[Point]]:
 
 
 def _history(results: Sequence[tuple[Path, Result]]) -> list[Point]:
-    """Return the points of one suite's results, each of which comes with its file."""
-    # Copies of a result, or of a baseline, have the same keys and so count once.
-    measured: dict[tuple[str, str], Point] = {}  # by model and time of measurement
-    accepted: dict[tuple[int, str, str], Point] = {}  # by number in the series of baselines, model and time
+    """Return the points of one suite's results in order. Each result comes with its file."""
+    baselines, measured = _read_points(results)
+    by_date = sorted(measured, key=attrgetter("created"))
+    if by_step := _in_order_of_training(by_date):
+        return [*baselines, *by_step]
+    shown_as_baselines = {baseline.path for baseline in baselines}
+    others = [point for point in by_date if point.path not in shown_as_baselines]
+    return list(heapq.merge(baselines, others, key=attrgetter("when")))  # this keeps the order within each list
+
+
+def _read_points(results: Sequence[tuple[Path, Result]]) -> tuple[list[Point], list[Point]]:
+    """Return the points of the baselines, in the order of acceptance, and the points of all other results.
+
+    The user's folders may hold copies of a file. The keys of the two dictionaries make such copies count once.
+    """
+    accepted: dict[tuple[int, str, str], Point] = {}  # by position in its file, model and time of acceptance
+    measured: dict[tuple[str, str], Point] = {}  # by model and time of measuring
     for file, result in results:
         point = replace(_point(result.model, result.provenance, _metrics_of(result, file)), path=file)
-        if acceptances := [entry for entry in result.measured.accepted if isinstance(entry, Mapping)]:
-            for number, baseline in enumerate(_baselines(point, acceptances)):
-                accepted.setdefault((number, baseline.model, baseline.when), baseline)
+        acceptances = [entry for entry in result.measured.accepted if isinstance(entry, Mapping)]
+        if acceptances:  # only a baseline has them
+            for position, baseline in enumerate(_baselines(point, acceptances)):
+                accepted.setdefault((position, baseline.model, baseline.when), baseline)
         else:
             measured[point.model, point.created] = replace(point, is_teacher=schema.is_teacher(result))
 
-    # A baseline stores no samples, but the result that it was made from may still have them.
+    # A baseline stores no samples. If the result that it was made from is here too, it takes that result's path.
     baselines = []
     for baseline in accepted.values():
         original = measured.get((baseline.model, baseline.created))
         baselines.append(replace(baseline, path=original.path) if original else baseline)
-    by_date = sorted(measured.values(), key=attrgetter("created"))
-    if by_step := _in_order_of_training(by_date):
-        return [*baselines, *by_step]
-    originals = {baseline.path for baseline in baselines}
-    others = [point for point in by_date if point.path not in originals]
-    return list(heapq.merge(baselines, others, key=attrgetter("when")))  # this keeps the order within each list
+    return baselines, list(measured.values())
 
 
 def _point(model: str, provenance: Mapping[str, Any], metrics: Sequence[Metric]) -> Point:
@@ -119,49 +132,62 @@ def _point(model: str, provenance: Mapping[str, Any], metrics: Sequence[Metric])
 def _baselines(current: Point, acceptances: Sequence[Mapping[str, Any]]) -> list[Point]:
     """Return the baselines that the `current` one has replaced, and then itself.
 
-    An acceptance records when and why a result became the baseline, and which baseline it replaced. So a baseline's
-    metrics are in the acceptance after its own.
+    An acceptance records when and why a result became the baseline, and it keeps the metrics of the baseline that was
+    replaced. So an old baseline's time and reason are in one acceptance, and its metrics are in the next:
+
+        acceptance   when, reason   replaced
+        1            of A           nothing
+        2            of B           A
+        3            of current     B
     """
     points: list[Point] = []
-    when = reason = ""
+    when = reason = ""  # of the previous acceptance
     for acceptance in acceptances:
         if replaced := acceptance.get("replaced"):
             metrics = [read(Metric, row, str(current.path)) for row in replaced.get("metrics", ())]
-            points.append(replace(_point(replaced.get("model", ""), replaced, metrics), accepted=when, reason=reason))
+            point = _point(replaced.get("model", ""), provenance=replaced, metrics=metrics)
+            points.append(replace(point, accepted=when, reason=reason))
         when, reason = acceptance.get("when", ""), acceptance.get("reason", "")
     points.append(replace(current, accepted=when, reason=reason))
 
+    # A rollback repeats the values of an earlier baseline: the third of A, B, A is one, but the second of A, A is not.
+    # GEOMETRIC is ignored, because a baseline's point may lack it.
     baselines = []
     earlier_values: list[dict[str, float]] = []
     for point in points:
-        # For example, the third of the baselines A, B, A is a rollback, but the second of A, A is not.
         values = {metric.name: metric.value for metric in point.stored if metric.name != GEOMETRIC}
         is_rollback = bool(values) and values in earlier_values and values != earlier_values[-1]
-        baselines.append(replace(point, line=str(current.path), is_baseline=True, is_rollback=is_rollback))
+        baselines.append(replace(point, series=str(current.path), is_baseline=True, is_rollback=is_rollback))
         earlier_values.append(values)
     return baselines
 
 
 def _in_order_of_training(points: Sequence[Point]) -> list[Point]:
-    """Return other models such as the teacher, then each run's checkpoints by their steps, and then finished students.
-    Return [] if there are no checkpoints."""
+    """Return the points in the order of training, or [] if there are no checkpoints among them.
+
+    Other models come first, then each run's checkpoints by their steps, and then finished students. For example:
+    teacher, wan-step-500, wan-step-1000, wan-final.
+    """
     checkpoints = checkpoints_among([point.model for point in points])
     if not checkpoints:
         return []
     others, of_runs, finished = [], [], []
     for point in points:
         if point.model in checkpoints:
-            of_runs.append(replace(point, line=f"run {checkpoints[point.model].run}"))
+            of_runs.append(replace(point, series=f"run {checkpoints[point.model].run}"))
         elif names_finished_student(point.model, checkpoints.values()) and not point.is_teacher:
-            finished.append(replace(point, line=""))
+            finished.append(replace(point, series=""))
         else:
-            others.append(replace(point, line=""))
+            others.append(replace(point, series=""))
     of_runs.sort(key=lambda point: checkpoints[point.model])
     return [*others, *of_runs, *finished]
 
 
 def stored_metrics_of(replaced: Result, file: Path) -> list[dict[str, Any]]:
-    """Return the metrics of a baseline that is being replaced, in the short form in which its successor stores them."""
+    """Return the metrics of a baseline that is being replaced, in the short form in which its successor stores them.
+
+    --accept puts them into the new acceptance, from which `_baselines` reads them back.
+    """
     rows = []
     for metric in _metrics_of(replaced, file):
         details = {key: metric.details[key] for key in CURVE_DETAILS if key in metric.details}
@@ -170,6 +196,7 @@ def stored_metrics_of(replaced: Result, file: Path) -> list[dict[str, Any]]:
 
 
 def _metrics_of(result: Result, file: Path) -> Sequence[Metric]:
+    """Return a result's metrics, plus the geometric mean of the sharpness, which is computed from its items.csv."""
     try:
         return with_geometric_sharpness(with_rows(file, result))
     except UserError:  # a baseline that has lost its items.csv still has its stored means

@@ -18,7 +18,11 @@ PREVIEW_SIDE = 360  # pixels: the largest short side of a sample
 
 @dataclass(frozen=True)
 class PromptSamples:
-    """A prompt's id and text, and a row for each of a few points, with the data URLs of its samples by seed."""
+    """One prompt's samples in a few results of a history.
+
+    id, text  of the prompt
+    rows      the page has a row for each of these points, with the data URLs of the point's samples by seed
+    """
 
     id: str
     text: str
@@ -33,15 +37,11 @@ def samples_by_suite(by_suite: Mapping[str, Sequence[Point]], prompt_id: str | N
     samples = {}
     known_ids: set[str] = set()
     for suite, points in by_suite.items():
-        results = [(point, read_saved(point.path)) for point in points if point.path]
-        known_ids.update(*(saved.by_prompt for _, saved in results))
-        with_files = [(point, saved) for point, saved in results if point.metrics and _has_files(saved)]
-        chosen = prompt_id or _most_changed_prompt([saved for _, saved in evenly(with_files, MAX_RESULTS)])
-        shown = evenly([(point, saved) for point, saved in with_files if chosen in saved.by_prompt], MAX_RESULTS)
-        if shown:
-            rows = [(point, _previews(saved, chosen)) for point, saved in shown]
-            _, earliest = shown[0]
-            samples[suite] = PromptSamples(id=chosen, text=earliest.first("prompt")[chosen], rows=rows)
+        results = [(point, read_saved(point.path)) for point in points if point.path]  # a replaced baseline has none
+        for _, saved in results:
+            known_ids.update(saved.by_prompt)
+        if suite_samples := _samples_of(results, prompt_id):
+            samples[suite] = suite_samples
     if prompt_id and prompt_id not in known_ids:
         raise UserError(f"--prompt {prompt_id}: no result has it; {suggest(prompt_id, sorted(known_ids))}")
     if prompt_id and not samples:
@@ -49,14 +49,33 @@ def samples_by_suite(by_suite: Mapping[str, Sequence[Point]], prompt_id: str | N
     return samples
 
 
+def _samples_of(results: Sequence[tuple[Point, SavedResult]], prompt_id: str | None) -> PromptSamples | None:
+    """Return a prompt's samples in one suite, or None if no result has them.
+
+    Of a long history, only MAX_RESULTS results are used, `evenly` spaced from the first to the last.
+    """
+    with_files = [(point, saved) for point, saved in results if point.metrics and _has_files(saved)]
+    if not with_files:
+        return None
+    if not prompt_id:
+        prompt_id = _most_changed_prompt([saved for _, saved in evenly(with_files, MAX_RESULTS)])
+    with_prompt = [(point, saved) for point, saved in with_files if prompt_id in saved.by_prompt]
+    if not with_prompt:
+        return None
+    rows = [(point, _previews(saved, prompt_id)) for point, saved in evenly(with_prompt, MAX_RESULTS)]
+    _, earliest = with_prompt[0]
+    return PromptSamples(id=prompt_id, text=earliest.first("prompt")[prompt_id], rows=rows)
+
+
 def _has_files(saved: SavedResult) -> bool:
     return any(row["file"] and (saved.home / row["file"]).exists() for row in saved.items)
 
 
 def _most_changed_prompt(results: Sequence[SavedResult]) -> str:
-    """Return the id of the prompt whose value of the first metric has the widest range, or "" if there is no result."""
-    if not results:
-        return ""
+    """Return the id of the prompt whose value varies most between the results.
+
+    The candidates are the prompts of the earliest result, and the value is that of its first metric.
+    """
     metric = results[0].result.metrics[0].name
     by_prompt: dict[str, list[float]] = {}
     for saved in results:

@@ -10,7 +10,7 @@ from ...judging.comparison import Comparison
 from ..record.report import report_of_comparison
 from ..record.worst import worst_first
 from . import strips
-from .scenes import columns_of, worst_column
+from .scenes import any_sample, columns_of, worst_column
 
 FIGURE = Markup(
     '<figure style="margin:.3em 0"><figcaption>{}</figcaption>'
@@ -24,20 +24,28 @@ def with_notebook_view(comparison: Comparison) -> Comparison:
 
 
 def notebook_cell(comparison: Comparison) -> str:
+    """Return the HTML that a notebook shows. `Markup.format` escapes it, and `visible` reveals control characters."""
     headline, *answers = map(visible, comparison.summary)
     items = Markup("").join(Markup("<li>{}</li>").format(answer) for answer in answers)
     return str(Markup("<p><b>{}</b></p><ul>{}</ul>{}").format(headline, items, _worst_pair(comparison)))
 
 
 def _worst_pair(comparison: Comparison) -> Markup:
-    """Return a few frames of the worst pair as HTML, or nothing if no metric ranks the prompts or a file is gone."""
+    """Return the base's and the student's sample of the worst prompt as HTML, each as a strip of a few frames.
+
+    The result is empty if nothing ranks the prompts, or if either file is gone.
+    """
     report = report_of_comparison(comparison)
     order = worst_first(report.students[0])
-    columns = columns_of(report.models, order.ids[0]) if order.reason else []  # for each seed, both models' samples
+    if not order.reason:  # it says why the first prompt is the worst, so the prompts are not ranked
+        return Markup("")
+    prompt_id = order.ids[0]
+    columns = columns_of(report.models, prompt_id)  # for each seed, the samples' rows of items.csv by model's label
     if not columns:
         return Markup("")
-    column = columns[worst_column(report.base, order, columns)]  # the samples' rows of items.csv, by model
-    prompt = next(iter(column.values()))["prompt"] or order.ids[0]
+    column = columns[worst_column(report.base, order, columns)]
+
+    prompt = any_sample(column)["prompt"] or prompt_id
     html = Markup("<p>The worst prompt ({}): {}</p>").format(visible(order.reason), visible(prompt))
     for model in report.models:
         strip = strips.over_time(model.saved, column[model.label]) if model.label in column else ""

@@ -9,6 +9,7 @@ from ...artefacts.faults import DRIFTING
 from ...judging.comparison import Comparison
 from ...judging.counts.decaying_clips import decaying, duration_of, has_decay_curves
 from ...judging.scales import Ratio
+from ...stats import Interval
 from ..formats.charts import TimePlot, time_plot
 from ..record.rows import Row
 
@@ -26,16 +27,10 @@ def forest(row: Row) -> dict[str, float] | None:
     low, high   the ends of its interval. A far end on the good side is cut off at 0 or 100
     start, end  the band that the gate allows; absent without a gate
     """
-    if row.interval is None or isinstance(row.change, str):
+    if row.interval is None or isinstance(row.change, str):  # some changes are only given in words
         return None
     allowed = row.allowed or 0.0  # the change at the gate's margin, such as -0.2; 0 without a gate
-    # The axis runs from -reach to +reach. It must hold the change, the margin, and the interval's ends on the bad side,
-    # which are those with the sign of `allowed`. So with -0.2 allowed and an interval from -0.3 to +5, it holds -0.3,
-    # and +5 is cut off. Without a gate, it holds both ends.
-    bad_ends = [end for end in (row.interval.low, row.interval.high) if end * allowed >= 0]
-    base_value = row.means[0] if row.means and row.scale != Ratio.name else 1.0  # a ratio's change is relative already
-    must_show = *bad_ends, allowed or MIN_REACH * base_value, row.change
-    reach = 1.1 * max(abs(value) for value in must_show) or 1.0
+    reach = _reach(row, row.change, row.interval)
 
     def position(change: float) -> float:
         return round(min(100.0, max(0.0, 50 + 50 * change / reach)), 2)
@@ -45,11 +40,27 @@ def forest(row: Row) -> dict[str, float] | None:
         "high": position(row.interval.high),
         "estimate": position(row.change),
     }
-    if allowed < 0:
+    if allowed < 0:  # a fall is a loss, so the gate allows everything to the right of its margin
         positions |= {"start": position(allowed), "end": 100.0}
     elif allowed > 0:
         positions |= {"start": 0.0, "end": position(allowed)}
     return positions
+
+
+def _reach(row: Row, change: float, interval: Interval) -> float:
+    """Return the largest change on a row's axis, which runs from -reach to +reach.
+
+    With a gate, the axis holds the change, the margin, and the interval's ends on the margin's side of zero. So with
+    -0.2 allowed and an interval from -0.3 to +5, it holds -0.3, and +5 is cut off. Without a gate, it holds both ends.
+    """
+    ends = [interval.low, interval.high]
+    if row.allowed:
+        bad_ends = [end for end in ends if end * row.allowed >= 0]
+        must_show = [change, row.allowed, *bad_ends]
+    else:
+        base_value = row.means[0] if row.means and row.scale != Ratio.name else 1.0  # a ratio is relative already
+        must_show = [change, MIN_REACH * base_value, *ends]
+    return 1.1 * max(map(abs, must_show)) or 1.0  # leave some room at the edge, and never return 0
 
 
 @dataclass(frozen=True)
@@ -68,17 +79,20 @@ def decay_plot(comparison: Comparison, base_label: str, student_label: str) -> D
     if not reports_decay or not has_decay_curves(results):
         return None
     _, student_samples = results.samples
-    decay = decaying(student_samples)
+    decay = decaying(student_samples)  # its `kind` is the more common of the two: colours or detail
     if decay is None:
         return None
 
-    worst = int(decay.excess.argmax())  # the index of the student's clip that decays most
+    # Every clip has a curve of its decay, at the same shares of its length (TIMES). The plot has each model's median
+    # curve, stretched to the length of that model's clip in the pair where the student decays most.
+    worst = int(decay.excess.argmax())
+    clips_by_label = {base_label: student_samples.partners, student_label: student_samples.rows}  # in pairs
     curves = {}
-    for label, clips in (base_label, student_samples.partners), (student_label, student_samples.rows):
-        length, _ = duration_of(clips[worst])  # the two models' clips may differ in length
+    for label, clips in clips_by_label.items():
         clip_curves = [decay.kind.curve(clip) for clip in clips]
         median = np.median([curve for curve in clip_curves if curve is not None], axis=0)
-        curves[label] = (length * TIMES).tolist(), median.tolist()  # TIMES are shares of a clip's length
+        length, _ = duration_of(clips[worst])
+        curves[label] = (length * TIMES).tolist(), median.tolist()
 
     # The y axis reaches at least twice the allowed decay, and a vertical line marks where the decay typically sets in.
     length, time_unit = duration_of(student_samples.rows[worst])

@@ -49,20 +49,33 @@ class PromptTable:
 
 def prompt_table(order: WorstFirst) -> PromptTable:
     """Return the table of `order.model`. The metric that orders the prompts has the first column."""
-    model, caption = order.model, order.reason
+    model = order.model
     if not model.saved.result.has_prompts:  # its rows are groups of samples, whose values mean nothing alone
-        return PromptTable(order, caption, {}, {})
-    columns = _changes(model, order.metric) if isinstance(model, Student) else _values(model, order.metric)
-
-    # The caption names the unit of the loss, since one student's may be absolute and another's relative.
-    for change in model.comparison.changes if isinstance(model, Student) else ():
-        if change.metric == order.metric and change.scale == Ratio.name and not order.artefact:
-            caption += f", in {change.unit if loss_basis(change) is Basis.MEAN else 'per cent'}"
+        return PromptTable(order, order.reason, {}, {})
+    if isinstance(model, Student):
+        caption, columns = _student_caption(model, order), _changes(model, order.metric)
+    else:
+        caption, columns = order.reason, _values(model, order.metric)
+    filled_columns = {head: cells for head, cells in columns.items() if cells}
     artefacts = {TITLES.get(artefact.name, artefact.name): artefact for artefact in model.artefacts}
-    return PromptTable(order, caption, {head: cells for head, cells in columns.items() if cells}, artefacts)
+    return PromptTable(order, caption, filled_columns, artefacts)
+
+
+def _student_caption(student: Student, order: WorstFirst) -> str:
+    """Return what "worst" means in a student's table, with the unit of the loss if that could be in doubt.
+
+    A metric that is compared by ratios usually ranks the prompts by their relative losses. But if a student's verdict
+    rests on the mean optical flow (Basis.MEAN), its prompts are ranked by their absolute losses.
+    """
+    for change in student.comparison.changes:
+        if change.metric == order.metric and change.scale == Ratio.name and not order.artefact:
+            unit = change.unit if loss_basis(change) is Basis.MEAN else "per cent"
+            return f"{order.reason}, in {unit}"
+    return order.reason
 
 
 def _values(model: Model, first_metric: str) -> dict[str, dict[str, Cell]]:
+    """Return the columns of a model without a base."""
     columns = {}
     for metric in sorted(model.saved.result.metrics, key=lambda metric: metric.name != first_metric):
         cells = {}
@@ -73,6 +86,7 @@ def _values(model: Model, first_metric: str) -> dict[str, dict[str, Cell]]:
 
 
 def _changes(student: Student, first_metric: str) -> dict[str, dict[str, Cell]]:
+    """Return the columns of a student. `by_loss` lists a metric's prompts from the greatest loss to the least."""
     columns = {}
     for change in sorted(student.comparison.changes, key=lambda change: change.metric != first_metric):
         cells = {}
@@ -87,8 +101,8 @@ def _changes(student: Student, first_metric: str) -> dict[str, dict[str, Cell]]:
 def _change_text(prompt: PromptChange, change: Change) -> str:
     """Return a prompt's change in the terms by which its column is sorted, such as "-53 %" or "-12.40".
 
-    A metric that is compared by ratios gets a relative change. The exception is Basis.MEAN, where the verdict rests on
-    the mean optical flow, and thus on absolute losses. Shares get percentage points, and the rest a plain difference.
+    A metric that is compared by ratios gets a relative change, unless its prompts are ranked by their absolute losses
+    (Basis.MEAN). A share, such as that of the clips that move, gets percentage points. The rest get a plain difference.
     """
     basis = loss_basis(change)
     if prompt.loss == 0:  # the values are equal, or both clips move too slowly for anybody to see a difference

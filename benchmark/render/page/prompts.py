@@ -1,7 +1,12 @@
 """Makes the scenes that the rows of a page's table of prompts open. A scene shows one prompt's samples in all models.
 
-A page can only embed a few megabytes, and spend a few seconds on previews (tiles.py). The scenes that are made first
-get these budgets, so the worst prompts come first.
+A row has a scene for each seed, with buttons to switch between them, or a single scene with a grid of all seeds. A
+scene is made of `Column`s, each of which has one seed's samples by their model's label (scenes.py).
+
+A light file is embedded in the page, and a heavy file is linked. Some heavy files are also embedded, whole or as a
+smaller "preview", so that the page still shows them when it is sent to somebody. But a page can only embed a few
+megabytes, and spend a few seconds on previews (tiles.py). The scenes that are made first get these budgets, so the
+worst prompts come first.
 """
 
 from collections.abc import Collection, Mapping, Sequence
@@ -9,8 +14,8 @@ from dataclasses import dataclass
 
 from ..record.models import Model
 from ..record.worst import WorstFirst
-from .scenes import Column, Scene, columns_of, is_grid, name_of, worst_column
-from .tiles import MIN_SECONDS, PreviewSize, TileMaker, preview_seconds
+from .scenes import Column, Scene, any_sample, columns_of, name_of, needs_grid, worst_column
+from .tiles import MIN_SECONDS, PreviewSize, Tile, TileMaker, preview_seconds
 
 MAX_ROWS = 1000  # of a table of prompts; more would make the page slow and large
 PREVIEWED_PROMPTS = 5  # this many of each student's worst prompts get previews
@@ -21,10 +26,12 @@ class Prompt:
     """What a row of the table opens.
 
     number       identifies the prompt in the HTML
-    text, name   the prompt, which is empty if it is unknown, and its id or its files
+    text         the prompt's text; empty if it is unknown
+    name         the prompt's id, or its files
     scenes       a scene for each seed, or a single scene with a grid of all seeds
     seeds        the prompt's seeds, in the order of the scenes
-    first_scene  by a student's label, the index of the scene with that student's worst sample
+    first_scene  by a student's label, the index of the scene with that student's worst sample. The row in that
+                 student's table opens this scene first
     """
 
     number: int
@@ -35,69 +42,101 @@ class Prompt:
     first_scene: Mapping[str, int]
 
     def scene_with(self, label: str, files: Collection[str]) -> int:
-        """Return the index of the first scene in which the model `label` shows one of these files."""
+        """Return the index of the first scene in which the model `label` shows one of these files.
+
+        An artefact's tag in a row opens this scene. The default is the scene that the row itself opens.
+        """
         for number, scene in enumerate(self.scenes):
             if any(tile and tile.row["file"] in files for tile in scene.tiles[label]):
                 return number
         return self.first_scene[label]
 
 
+@dataclass(frozen=True)
+class HeavyFiles:
+    """What a scene embeds of its heavy files. By default it embeds nothing, and only links them.
+
+    max_bytes  a file up to this size is embedded whole
+    preview    the size of the previews of larger files; None for no previews
+    """
+
+    max_bytes: int = 0
+    preview: PreviewSize | None = None
+
+
 def prompts_of(models: Sequence[Model], orders: Sequence[WorstFirst], maker: TileMaker) -> dict[str, Prompt]:
     """Return the prompts by their ids. `models` begins with the base, and `orders` has each student's worst prompts."""
-    # Queue every student's worst prompt, then every student's second worst, and so on.
-    queued_for: dict[str, str] = {}  # by prompt id, the label of the student for whom the prompt is worst
-    worst_count = 0
-    for rank in range(MAX_ROWS):
-        for order in orders:
-            if rank < len(order.ids):
-                queued_for.setdefault(order.ids[rank], order.model.label)
-        if rank < PREVIEWED_PROMPTS:
-            worst_count = len(queued_for)
+    base = models[0]
+    queue = _worst_prompts(orders, MAX_ROWS)
+    previewed_count = len(_worst_prompts(orders, PREVIEWED_PROMPTS))  # these prompts are the start of the queue
 
     prompts = {}
-    for number, (prompt_id, label) in enumerate(queued_for.items()):
-        columns = columns_of(models, prompt_id)  # for each seed, the models' samples
-        if is_grid(models, columns):
-            columns_by_scene, first_scene = [columns], {order.model.label: 0 for order in orders}
+    for number, (prompt_id, student_label) in enumerate(queue.items()):
+        columns = columns_of(models, prompt_id)
+        if needs_grid(base, columns):
+            columns_by_scene = [columns]
+            first_scene = {order.model.label: 0 for order in orders}
         else:
             columns_by_scene = [[column] for column in columns]
-            first_scene = {order.model.label: worst_column(models[0], order, columns) for order in orders}
+            first_scene = {order.model.label: worst_column(base, order, columns) for order in orders}
+
+        # Only one scene of a prompt may embed heavy files: the first scene of the student who put it in the queue.
         scenes = []
-        for index, shown in enumerate(columns_by_scene):
-            opens_first = index == first_scene[label]
-            worst_left = max(0, worst_count - number) if opens_first else 0
-            scenes.append(_scene(models, shown, maker, opens_first, worst_left))
-        one_row_per_seed = [next(iter(column.values())) for column in columns]
-        text = one_row_per_seed[0]["prompt"] if columns else ""
-        seeds = [row["seed"] for row in one_row_per_seed]
-        prompts[prompt_id] = Prompt(number, text, name_of(orders[0].model, prompt_id), scenes, seeds, first_scene)
+        for index, scene_columns in enumerate(columns_by_scene):
+            heavy_files = HeavyFiles()
+            if index == first_scene[student_label]:
+                heavy_files = _affordable(scene_columns, maker, previewed_left=max(0, previewed_count - number))
+            scenes.append(_scene(models, scene_columns, maker, heavy_files))
+
+        prompts[prompt_id] = Prompt(
+            number=number,
+            text=any_sample(columns[0])["prompt"] if columns else "",
+            name=name_of(orders[0].model, prompt_id),
+            scenes=scenes,
+            seeds=[any_sample(column)["seed"] for column in columns],
+            first_scene=first_scene,
+        )
     return prompts
 
 
-def _scene(
-    models: Sequence[Model], columns: Sequence[Column], maker: TileMaker, opens_first: bool, worst_left: int
-) -> Scene:
-    """Return the scene of these columns. Light files are embedded, and heavy files are linked.
+def _worst_prompts(orders: Sequence[WorstFirst], count: int) -> dict[str, str]:
+    """Return the ids of each student's `count` worst prompts, each with the label of the student who ranks it worst.
 
-    Only the scene that a row `opens_first` can get more. If it is that of one of the worst prompts, `worst_left` says
-    how many of them still need a scene, including this one. Otherwise `worst_left` is 0.
+    Every student's worst prompt comes first, then every student's second worst, and so on. If student A has the order
+    fox, cat and student B has owl, fox, the result is {"fox": "A", "owl": "B", "cat": "A"}.
     """
-    rows = [row for column in columns for row in column.values()]
+    labels: dict[str, str] = {}
+    for rank in range(count):
+        for order in orders:
+            if rank < len(order.ids):
+                labels.setdefault(order.ids[rank], order.model.label)
+    return labels
 
-    # All heavy samples of a scene get previews, or none does. Those of images and tiny clips are quick to make.
-    is_quick = all(preview_seconds(row) == MIN_SECONDS for row in rows)
-    has_previews = opens_first and (worst_left > 0 or is_quick) and maker.has_time_for(rows)
-    preview: PreviewSize | None = "small" if has_previews else None
 
-    # The worst prompts share the bytes that are left, and a file that fits its share is embedded whole. If there is no
-    # time for previews, this scene may take all the bytes.
-    max_bytes = 0
-    if worst_left and rows:
-        shares = len(rows) * (worst_left if has_previews else 1)
-        max_bytes = maker.bytes_left * 3 // 4 // shares  # a data URL is a third larger than its file
+def _affordable(columns: Sequence[Column], maker: TileMaker, previewed_left: int) -> HeavyFiles:
+    """Return what the page's budgets allow for the heavy files of the scene with these columns.
 
-    tiles = {}
+    `previewed_left` counts the worst prompts (PREVIEWED_PROMPTS) that still need their scene, including this one. It is
+    0 for all later prompts. Either all heavy samples of a scene get previews, or none does.
+    """
+    samples = [sample for column in columns for sample in column.values()]
+    has_time = maker.has_time_for(samples)
+    if previewed_left == 0 or not samples:  # only images and tiny clips still get previews, which are quick to make
+        are_quick = all(preview_seconds(sample) == MIN_SECONDS for sample in samples)
+        return HeavyFiles(preview="small" if are_quick and has_time else None)
+
+    bytes_per_sample = maker.bytes_left * 3 // 4 // len(samples)  # a data URL is a third larger than its file
+    if not has_time:  # whole files are the only way to show this scene, so it may take all the bytes
+        return HeavyFiles(max_bytes=bytes_per_sample)
+    return HeavyFiles(max_bytes=bytes_per_sample // previewed_left, preview="small")
+
+
+def _scene(models: Sequence[Model], columns: Sequence[Column], maker: TileMaker, heavy_files: HeavyFiles) -> Scene:
+    tiles: dict[str, list[Tile | None]] = {}
     for model in models:
-        samples = [column.get(model.label) for column in columns]
-        tiles[model.label] = [maker.tile(model.saved, row, max_bytes, preview) if row else None for row in samples]
+        tiles[model.label] = []
+        for column in columns:
+            sample = column.get(model.label)
+            tile = maker.tile(model.saved, sample, heavy_files.max_bytes, heavy_files.preview) if sample else None
+            tiles[model.label].append(tile)
     return Scene(tiles)

@@ -5,6 +5,7 @@ all prompts, and further details. templates/report.html.j2 lays these parts out.
 """
 
 import re
+from collections.abc import Sequence
 from dataclasses import replace
 from importlib.resources import files
 from pathlib import Path
@@ -14,6 +15,7 @@ from markupsafe import Markup
 from ...judging.checks import FAILED, UNDECIDED
 from ..formats import markup
 from ..formats.embedded_media import MEDIA_BYTES
+from ..record.models import Student
 from ..record.report import Report
 from ..record.rows import HEAD
 from ..record.worst import worst_first, worst_first_alone
@@ -28,26 +30,26 @@ from .tiles import USUAL_SECONDS, TileMaker
 MAX_ANSWERS = 3  # students' verdicts above the opening; more would push it off the first screen
 MAX_OPENING_MODELS = 6
 MAX_PREVIEW_SECONDS = 15  # for encoding all previews, which is most of the time that a page takes
-#: Links in the manual's Markdown: "[text](file)", and " ([report](file))", which says nothing without its file.
-MANUAL_LINK, LINK_TO_REPORT = re.compile(r"\[([^\]]*)\]\([^)]*\)"), re.compile(r"\s\(\[report\]\([^)]*\)\)")
+#: A link in the manual's Markdown, "[text](file)". The page keeps its text.
+MANUAL_LINK = re.compile(r"\[([^\]]*)\]\([^)]*\)")
+#: The link " ([report](file))", which says nothing without its file. The page drops it.
+LINK_TO_REPORT = re.compile(r"\s\(\[report\]\([^)]*\)\)")
 
 
 def page(report: Report, folder: Path) -> str:
     """Return the HTML of a page that will be saved in `folder`."""
-    base, students = report.base, report.ranked
+    base, students = report.base, report.ranked  # the best student comes first
     if any(student.label == base.label for student in students):  # the page tells the models apart by their labels
         base = replace(base, label=f"{base.label} (base)")
 
     # Each student gets a table of its prompts, worst first. Without students, the one model gets such a table.
     orders = [worst_first(student) for student in students] or [worst_first_alone(report.base)]
 
-    # The page opens with the "featured" student: the best that has failed, or else that is undecided, or else the best.
-    statuses = [student.status for student in students]
-    featured_status = FAILED if FAILED in statuses else UNDECIDED
-    featured = orders[statuses.index(featured_status) if featured_status in statuses else 0]
-    models = [base, *sorted(students, key=lambda student: student is not featured.model)]
+    featured = orders[_featured_index(students)]
+    models = [base, *sorted(students, key=lambda student: student is not featured.model)]  # the featured student leads
 
-    # The opening's samples are embedded first, while the budgets of bytes and of time are still whole.
+    # The `maker` embeds samples until its budgets of bytes and of time are spent. So the opening is made first, and
+    # among the table's prompts, those of the featured student go first.
     previewed_clips = PREVIEWED_PROMPTS * len(orders) * len(models)
     maker = TileMaker(folder, seconds_left=min(MAX_PREVIEW_SECONDS, USUAL_SECONDS * previewed_clips))
     opening_scene = opening(models[:MAX_OPENING_MODELS], featured, maker)
@@ -76,6 +78,18 @@ def page(report: Report, folder: Path) -> str:
         megabytes=MEDIA_BYTES // 10**6,
         remedies=remedies(report.link) if report.link else "",
     )
+
+
+def _featured_index(students: Sequence[Student]) -> int:
+    """Return the index of the student whose samples open the page, or 0 if there are no students.
+
+    It is the best student that has failed, or else the best that is undecided, or else the best of all.
+    """
+    statuses = [student.status for student in students]
+    for status in FAILED, UNDECIDED:
+        if status in statuses:
+            return statuses.index(status)
+    return 0
 
 
 def remedies(link: Link) -> Markup:

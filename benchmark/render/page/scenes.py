@@ -1,9 +1,13 @@
 """Arranges one prompt's samples in all models as a "scene" of a report's HTML page.
 
-A scene has a "tile" for each sample (tiles.py). In a list of `models`, the base comes first.
+A scene has a "tile" for each sample (tiles.py), and one of two layouts. Clips of the motion suites stand side by side,
+one seed at a time. Images, and the clips of the diversity suite, form a grid, in which a collapse shows:
 
-A scene has one of two layouts. Clips of the motion suites stand side by side, one seed at a time. Images, and the clips
-of the diversity suite, form a grid with a row for each model and a column for each seed, in which a collapse shows.
+              seed 0      seed 1
+    base      fox-0.png   fox-1.png
+    student   fox-0.png   (no sample)
+
+The samples of one seed are a `Column` in both layouts. In a list of `models`, the base comes first.
 """
 
 from collections.abc import Mapping, Sequence
@@ -13,17 +17,18 @@ from itertools import chain
 
 from pdmd.errors import listed
 
+from ...artefacts.detectors import ItemRow
 from ...results.saved import seed_of
 from ...results.stored_user_metrics import spec_in
 from ...suites import DIVERSITY
 from ..record.models import Model
 from ..record.worst import WorstFirst
-from .tiles import Row, Tile, is_tiny
+from .tiles import Tile, is_tiny
 
 MAX_SEEDS = 16  # of a prompt
 
-#: The samples of one seed, by their model's label.
-Column = Mapping[str, Row]
+#: The samples of one seed by their model's label, each as its row of items.csv. A column is never empty.
+Column = Mapping[str, ItemRow]
 
 
 @dataclass(frozen=True)
@@ -55,30 +60,38 @@ def name_of(model: Model, prompt_id: str) -> str:
 def columns_of(models: Sequence[Model], prompt_id: str) -> Sequence[Column]:
     """Return a prompt's samples with a column for each seed, beginning with the seeds that the most models have.
 
-    A model that shares no seed with the base has its samples beside the base's, in order.
+    A model that shares no seed with the models before it has its samples placed in order. If the base has the seeds
+    0 and 1, and the student has 7, 8 and 9, then the columns hold the seeds (0, 7), (1, 8) and (9).
     """
-    by_seed: dict[str, dict[str, Row]] = {}
+    columns: dict[str, dict[str, ItemRow]] = {}  # by the seed of the column's first sample
     for model in models:
-        rows = sorted((row for row in model.saved.by_prompt.get(prompt_id, []) if row["file"]), key=seed_of)
-        seeds = [row["seed"] for row in rows]
-        if by_seed.keys().isdisjoint(seeds):  # fill the columns that exist, and only then begin new ones
-            seeds = [*by_seed, *seeds[len(by_seed) :]]
-        for seed, row in zip(seeds, rows, strict=False):
-            by_seed.setdefault(seed, {})[model.label] = row
-    return sorted(by_seed.values(), key=len, reverse=True)[:MAX_SEEDS]
+        samples = [row for row in model.saved.by_prompt.get(prompt_id, []) if row["file"]]
+        samples.sort(key=seed_of)
+        keys = [sample["seed"] for sample in samples]
+        if columns.keys().isdisjoint(keys):  # fill the columns that exist, and only then begin new ones
+            keys = [*columns, *keys[len(columns) :]]
+        for key, sample in zip(keys, samples, strict=False):
+            columns.setdefault(key, {})[model.label] = sample
+    return sorted(columns.values(), key=len, reverse=True)[:MAX_SEEDS]
 
 
-def is_grid(models: Sequence[Model], columns: Sequence[Column]) -> bool:
-    are_images = all(row["frames"] in ("0", "1") for column in columns for row in column.values())  # 0: unreadable
-    return are_images or models[0].saved.result.suite == DIVERSITY.name
+def any_sample(column: Column) -> ItemRow:
+    """Return the first model's sample, from which to read what a column's samples share, such as the prompt."""
+    return next(iter(column.values()))
+
+
+def needs_grid(base: Model, columns: Sequence[Column]) -> bool:
+    """Return whether these samples are shown as a grid, and not one seed at a time."""
+    frame_counts = {sample["frames"] for column in columns for sample in column.values()}
+    are_images = frame_counts <= {"0", "1"}  # an unreadable sample has 0 frames
+    return are_images or base.saved.result.suite == DIVERSITY.name
 
 
 def worst_column(base: Model, order: WorstFirst, columns: Sequence[Column]) -> int:
-    """Return the index of the column in which `order.model` has its worst sample of a prompt.
+    """Return the index of the column in which `order.model` has its worst sample of a prompt, or 0 if none is known.
 
-    If the verdict is about an artefact, `order.files` are the samples that have it, and the first of them is the worst.
-    Otherwise it is the sample that has lost the most in `order.metric`. For the base, it is the sample with the worst
-    value.
+    A sample with an artefact is the worst. `order.files` lists such samples of all prompts, worst first. Otherwise the
+    worst sample is the one that has lost the most in `order.metric`.
     """
     model = order.model
     files = [column[model.label]["file"] if model.label in column else "" for column in columns]
@@ -87,9 +100,11 @@ def worst_column(base: Model, order: WorstFirst, columns: Sequence[Column]) -> i
             return files.index(file)
 
     losses = {}
-    for number, column in enumerate(columns):
+    for index, column in enumerate(columns):
         with suppress(KeyError, ValueError):  # a sample is missing, or the metric only has values for whole prompts
-            base_value = 0.0 if model is base else float(column[base.label][order.metric])
-            drop = base_value - float(column[model.label][order.metric])
-            losses[number] = drop if spec_in(model.saved.result, order.metric).direction == "higher" else -drop
-    return max(losses, key=losses.__getitem__, default=0)
+            # On a page without students, the model is the base itself. Its loss against 0 ranks its plain values.
+            reference = 0.0 if model is base else float(column[base.label][order.metric])
+            drop = reference - float(column[model.label][order.metric])
+            is_higher_better = spec_in(model.saved.result, order.metric).direction == "higher"
+            losses[index] = drop if is_higher_better else -drop
+    return max(losses, key=lambda index: losses[index], default=0)

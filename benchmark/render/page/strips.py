@@ -18,6 +18,7 @@ from pdmd.domains import domain_of
 from pdmd.errors import UserError
 from pdmd.media import Clip, read_through
 
+from ...artefacts.detectors import ItemRow
 from ...features.dis import VERSIONS, dis_version
 from ...features.estimators import FlowEstimator
 from ...metrics.common.inputs import ClipView
@@ -27,7 +28,6 @@ from ...samples.frame_format import size_of
 from ...samples.preview import evenly, preview_of, shrunk
 from ...scoring.blank_frames import flow_pairs
 from ..formats.embedded_media import picture_uri
-from .tiles import Row
 
 FRAMES_OVER_TIME = 4
 MOMENTS = 0.2, 0.5, 0.8  # where the tinted frames are, as shares of the clip's length
@@ -36,7 +36,7 @@ TINT, OPACITY = (255, 0, 255), 0.55  # magenta, which few scenes have
 ABOUT_THE_TINT = "Magenta marks what counts as a subject. If that is scenery, the figure is not about the subjects."
 
 
-def over_time(saved: SavedResult, row: Row) -> str:
+def over_time(saved: SavedResult, row: ItemRow) -> str:
     try:
         frames = preview_of(saved.file_of(row))
     except UserError:
@@ -44,11 +44,13 @@ def over_time(saved: SavedResult, row: Row) -> str:
     return picture_uri(np.hstack(evenly(frames, FRAMES_OVER_TIME)))
 
 
-def with_tinted_subjects(saved: SavedResult, row: Row) -> str:
+def with_tinted_subjects(saved: SavedResult, row: ItemRow) -> str:
     # The subjects are found in the optical flow. If a version of the fast estimator DIS has measured the result, use
     # that version. The network RAFT is too slow for a page, so it is replaced by the DIS for this kind of video.
-    name = saved.result.measured.flow_name
-    estimator = dis_version(name if name in VERSIONS else domain_of(saved.result.made.model.domain).flow)
+    flow_name = saved.result.measured.flow_name
+    if flow_name not in VERSIONS:
+        flow_name = domain_of(saved.result.made.model.domain).flow
+    estimator = dis_version(flow_name)
     try:
         frames = read_through(saved.file_of(row), partial(tinted_frames, estimator), moving=True, size=size_of(row))
     except UserError, ValueError:  # the page already lists this problem, from the measuring
@@ -58,8 +60,8 @@ def with_tinted_subjects(saved: SavedResult, row: Row) -> str:
 
 def tinted_frames(estimator: FlowEstimator, clip: Clip) -> list[np.ndarray]:
     """Return a few small frames of a clip, uint8 (h, w, 3), with their subjects tinted."""
-    # A step leads from one frame to the next. The metric judges the middle one of STEPS steps, so each tinted frame
-    # needs a short run of frames.
+    # A step is the flow from one frame to the next. To find the subjects of a step, the metric also looks at the steps
+    # before and after it, which makes STEPS steps. So each tinted frame needs a run of STEPS + 1 frames.
     length = min(STEPS + 1, len(clip))
     starts = sorted({round(moment * (len(clip) - length)) for moment in MOMENTS})
     indices = sorted({start + offset for start in starts for offset in range(length)})
@@ -73,6 +75,9 @@ def _tinted(frames: Sequence[np.ndarray], estimator: FlowEstimator) -> np.ndarra
     meter = SubjectMotion(ClipView(len(frames), height, width, fps=None))
     for pair in flow_pairs(frames, estimator, interval=1):
         meter.add(pair)
-    frame = shrunk(frames[1 if len(frames) > STEPS else 0], SIDE)  # the frame at which the judged step begins
-    opacity = OPACITY * cv2.resize(meter.latest_points().counted(), frame.shape[1::-1])[..., None]
+    # The metric judges the middle step of a full run, which begins at frame 1, and the first step of a shorter run.
+    frame = shrunk(frames[1 if len(frames) > STEPS else 0], SIDE)
+    small_height, small_width = frame.shape[:2]
+    mask = meter.latest_points().counted()  # on the flow's grid, from 0 to 1: how much a point counts as a subject
+    opacity = OPACITY * cv2.resize(mask, (small_width, small_height))[..., None]
     return ((1 - opacity) * frame + opacity * TINT).round().astype(np.uint8)

@@ -10,7 +10,7 @@ the table of all prompts further down, and are embedded only once.
 
 import math
 import os
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Literal
@@ -19,6 +19,7 @@ from pdmd.errors import UserError
 from pdmd.media import path_inside
 from pdmd.media.kinds import check_file
 
+from ...artefacts.detectors import ItemRow
 from ...results.saved import SavedResult
 from ...samples.frame_format import is_readable
 from ...samples.preview import SMALL
@@ -32,7 +33,6 @@ MIN_SECONDS = 0.025  # even the preview of a tiny sample takes this long
 #: The media types of the image formats that browsers show, by the first bytes of a file.
 IMAGE_TYPES = {b"\x89PNG": "image/png", b"\xff\xd8\xff": "image/jpeg", b"RIFF": "image/webp"}
 
-Row = Mapping[str, str]  # a sample's row of items.csv; "frames" is "1" for an image, and "0" if it is unreadable
 PreviewSize = Literal["small", "large"]
 
 
@@ -40,6 +40,7 @@ PreviewSize = Literal["small", "large"]
 class Tile:
     """What the page has of one sample.
 
+    row             the sample's row of items.csv. Its "frames" is "1" for an image, and "0" if it is unreadable
     embedded        a data URL with the file or its preview; empty if the sample is only linked
     is_preview      whether `embedded` is a preview
     link            the file's relative URL; empty if the file is embedded whole, or if the URL would reveal a path
@@ -52,7 +53,7 @@ class Tile:
     problem         why there is nothing to show; usually empty
     """
 
-    row: Row
+    row: ItemRow
     embedded: str = ""
     is_preview: bool = False
     link: str = ""
@@ -72,7 +73,8 @@ class Tile:
 class TileMaker:
     """Makes the tiles of one page, and keeps track of its two budgets.
 
-    `opening_tiles` has the tiles with which the table will repeat the opening's samples, by their files.
+    `opening_tiles` has the opening's tiles by their files, but without their `embedded` data. When the table asks for
+    one of these samples again, it gets that tile, and the page's script copies the data from the opening.
     """
 
     page_folder: Path
@@ -80,16 +82,16 @@ class TileMaker:
     bytes_left: int = MEDIA_BYTES
     opening_tiles: dict[Path, Tile] = field(default_factory=dict)
 
-    def has_time_for(self, rows: Iterable[Row]) -> bool:
+    def has_time_for(self, rows: Iterable[ItemRow]) -> bool:
         return sum(map(preview_seconds, rows)) <= self.seconds_left
 
-    def opening_tile(self, saved: SavedResult, row: Row, max_bytes: int, preview: PreviewSize) -> Tile:
+    def opening_tile(self, saved: SavedResult, row: ItemRow, max_bytes: int, preview: PreviewSize) -> Tile:
         """Return a sample's tile for the opening, and remember it, so that the table does not embed it again."""
         tile = replace(self.tile(saved, row, max_bytes, preview), opening_number=len(self.opening_tiles) + 1)
         self.opening_tiles[saved.home / row["file"]] = replace(tile, embedded="")
         return tile
 
-    def tile(self, saved: SavedResult, row: Row, max_bytes: int = 0, preview: PreviewSize | None = None) -> Tile:
+    def tile(self, saved: SavedResult, row: ItemRow, max_bytes: int = 0, preview: PreviewSize | None = None) -> Tile:
         """Return the tile of a sample of the result `saved`, whose folder is `saved.home`.
 
         A file of up to LIGHT_BYTES, or of up to `max_bytes`, is embedded whole if browsers can show it. Any other file
@@ -98,32 +100,39 @@ class TileMaker:
         if repeated := self.opening_tiles.get(saved.home / row["file"]):
             return repeated
         try:
-            path = path_inside(saved.home, row["file"])
-            check_file(path)
-            if not is_readable(row):
-                return Tile(row, problem=f"{row['file']} cannot be read")
-            tile = Tile(
-                row,
-                link=self._link(path, saved.home),
-                path=f"{saved.home.resolve().name}/{row['file']}",
-                size=path.stat().st_size,
-                is_left_out=row in saved.black_images,
-            )
-            may_be_whole = tile.size <= max(LIGHT_BYTES, max_bytes)
-            if self.bytes_left < LIGHT_BYTES or not (may_be_whole or preview):
-                return tile
-            with_content = self._with_content(tile, saved.file_of(row), may_be_whole, preview)
+            linked = self._linked_tile(saved, row)
+            may_be_whole = linked.size <= max(LIGHT_BYTES, max_bytes)
+            wants_content = may_be_whole or preview is not None
+            if linked.problem or not wants_content or self.bytes_left < LIGHT_BYTES:
+                return linked
+            with_content = self._with_content(linked, saved.file_of(row), may_be_whole, preview)
         except (UserError, OSError, ValueError) as error:
             return Tile(row, problem=str(error).replace(f"{saved.home}{os.sep}", ""))
         if len(with_content.embedded) > self.bytes_left:
-            return tile
+            return linked
         self.bytes_left -= len(with_content.embedded)
         return with_content
 
+    def _linked_tile(self, saved: SavedResult, row: ItemRow) -> Tile:
+        """Return a sample's tile with nothing embedded. Raises UserError if its file is gone."""
+        path = path_inside(saved.home, row["file"])
+        check_file(path)
+        if not is_readable(row):
+            return Tile(row, problem=f"{row['file']} cannot be read")
+        return Tile(
+            row,
+            link=self._link(path, saved.home),
+            path=f"{saved.home.resolve().name}/{row['file']}",
+            size=path.stat().st_size,
+            is_left_out=row in saved.black_images,
+        )
+
     def _with_content(self, tile: Tile, path: Path, may_be_whole: bool, preview: PreviewSize | None) -> Tile:
         """Return the tile with the whole file embedded if possible, or else with the preview that was asked for."""
-        if may_be_whole and (media_type := playable(path) if tile.is_clip else _image_type(path)):
-            return replace(tile, embedded=data_uri(path.read_bytes(), media_type), link="")
+        if may_be_whole:
+            media_type = playable(path) if tile.is_clip else _image_type(path)  # empty if browsers cannot show it
+            if media_type:
+                return replace(tile, embedded=data_uri(path.read_bytes(), media_type), link="")
         if preview is None:
             return tile
         self.seconds_left -= preview_seconds(tile.row)
@@ -140,18 +149,19 @@ class TileMaker:
         page, result = self.page_folder.resolve(), result_folder.resolve()
         safe_folders = page, result, result.parent, Path.cwd().resolve(), Path(os.path.expanduser("~")).resolve()
         for folder in safe_folders:
-            if folder != folder.parent and page.is_relative_to(folder) and result.is_relative_to(folder):
+            is_root = folder == folder.parent
+            if not is_root and page.is_relative_to(folder) and result.is_relative_to(folder):
                 return relative_url(result / path.relative_to(result_folder), page)
         return ""
 
 
-def preview_seconds(row: Row) -> float:
+def preview_seconds(row: ItemRow) -> float:
     """Estimate from a sample's size how long it takes to encode its preview."""
     pixels = math.prod(_number(row[column]) for column in ("frames", "height", "width"))
     return max(MIN_SECONDS, USUAL_SECONDS * pixels / USUAL_PIXELS)
 
 
-def is_tiny(row: Row) -> bool:
+def is_tiny(row: ItemRow) -> bool:
     """Return whether a sample is as small as a toy model's, which the page enlarges without smoothing."""
     return 0 < _number(row["height"]) <= SMALL
 

@@ -10,7 +10,7 @@ import numpy as np
 import pytest
 
 import pdmd
-from pdmd.benchmark.render.formats.markup import COMMAND
+from pdmd.benchmark.render.formats.suggested_commands import COMMAND
 from pdmd.benchmark.render.wording.next_step import next_step
 from pdmd.benchmark.samples import manifest
 from pdmd.benchmark.samples.frame_format import frame_format, how_to_match

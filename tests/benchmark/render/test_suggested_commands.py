@@ -4,7 +4,7 @@ import shlex
 
 import pytest
 
-from pdmd.benchmark.render.formats.markup import split_commands
+from pdmd.benchmark.render.formats.suggested_commands import split_commands
 from pdmd.errors.wrapping import wrapped
 
 
