@@ -98,22 +98,22 @@ def _grid_columns(columns: Sequence[Column], main_column: Column) -> list[Column
 def _tiles(
     models: Sequence[Model], columns: Sequence[Column], order: WorstFirst, maker: TileMaker
 ) -> dict[str, list[Tile | None]]:
-    """Return each model's tiles by its label.
+    """Return each model's tiles by its label, with one entry for each column, so that the seeds stay aligned.
 
-    A model with nothing to show is left out. A stored baseline, for example, keeps no samples.
+    The entry is None if the model lacks that seed, and a tile with a `problem` if its file is gone or unreadable. A
+    model with nothing else to show is left out. A stored baseline, for example, keeps no samples.
     """
     bytes_each = OPENING_BYTES // (len(models) * len(columns))
     is_large = len(columns) == 1 and preview_seconds(any_sample(columns[0])) <= MAX_SECONDS_IF_LARGE
     preview: PreviewSize = "large" if is_large else "small"
 
-    tiles: dict[str, list[Tile | None]] = {}
+    tiles_by_label = {}
     for model in models:
-        for column in columns:
-            if model.label in column:
-                tile = maker.opening_tile(model.saved, column[model.label], bytes_each, preview)
-                if not tile.problem:
-                    tiles.setdefault(model.label, []).append(_with_strip(tile, model, order))
-    return tiles
+        samples = [column.get(model.label) for column in columns]
+        tiles = [maker.opening_tile(model.saved, row, bytes_each, preview) if row else None for row in samples]
+        if any(tile and not tile.problem for tile in tiles):
+            tiles_by_label[model.label] = [_with_strip(tile, model, order) if tile else None for tile in tiles]
+    return tiles_by_label
 
 
 def _with_strip(tile: Tile, model: Model, order: WorstFirst) -> Tile:

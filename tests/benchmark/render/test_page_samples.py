@@ -153,6 +153,16 @@ def test_diversity_has_a_row_for_each_model_and_a_column_for_each_seed(tmp_path,
     assert grid.count("no sample") == 1
 
 
+def test_a_deleted_sample_keeps_its_place_in_the_openings_grid(tmp_path) -> None:
+    """Otherwise the later seeds move left, and stand above other seeds of the student."""
+    teacher, student = (measured(tmp_path / name, "diversity", "012", 1) for name in ("teacher", "student"))
+    for image in teacher.glob("*-0.png"):
+        image.unlink()
+    rows = opening_of(page_of(teacher, student, tmp_path)).split('class="model-row"')[1:]
+    places = [re.findall(r'class="absent"|alt="\w+, seed (\d)"', row) for row in rows]
+    assert places == [["", "1", "2"], ["0", "1", "2"]]
+
+
 def test_a_base_without_its_samples_leaves_the_opening_to_the_student(motion, tmp_path) -> None:
     baseline = measured(tmp_path / "baseline", seeds="01")
     for clip in baseline.glob("*.mp4"):
