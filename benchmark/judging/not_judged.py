@@ -56,7 +56,7 @@ def _stale_results(results: AlignedResults) -> Iterator[Check]:
 
 def check_lost_parts(results: AlignedResults, gates: Gates) -> Iterator[Check]:
     """Yield a check for each side that has lost rows of its items.csv, and for the lost values of each gate's
-    metric. counts/damage.py does the same for the signatures."""
+    metric. counts/stored_pairs.py does the same for the signatures."""
     losses = []
     for side, saved in ("base", results.base), ("student", results.student):
         if saved.has_lost_rows:

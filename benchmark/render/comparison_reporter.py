@@ -17,19 +17,22 @@ from .wording.headline import headline_of
 from .wording.next_step import next_step
 from .wording.summary import metric_words, sensitivity_words, statements, statements_since_first
 
-#: The attributes of a comparison that its JSON has, in this order.
-RECORDED = (
+# The JSON is a `Comparison` with the dataclasses in it, its "parts", such as a gate's outcome or a count. Users'
+# scripts read it, so its keys never change. Three tables say what goes into it, and under which key.
+
+#: Of the comparison itself, the JSON has only these fields and properties, in this order.
+COMPARISON_ATTRIBUTES = (
     *("verdict", "passed", "schema_version", "suite", "base", "student", "gates", "level", "changes", "outcomes"),
     *("notes", "summary", "first", "same_files", "faults", "people", "coverage", "speedup", "distance", "caveats"),
     *("background", "tone", "follows_its_base", "shares_first_frames", "camera"),
 )
-#: The attributes of a comparison's parts that only serve the wording and the page, and stay out of the JSON.
-NOT_RECORDED = (
+#: Of a part, the JSON has all fields except these, which only serve the wording and the page.
+OMITTED_FIELDS = (
     *("wording", "joint", "aspect", "measured_means", "is_base_still", "matters", "differs", "role"),
     "affected_files",
 )
-#: The attributes that have another key in the JSON, by attribute. The record has a property with each such key, from
-#: which the value is read: `change.old` returns `change.base`.
+#: An attribute's key in the JSON is its name, except for these. A dataclass with such an attribute must also have a
+#: property that is named like the key, so that `change.old` in Python is the same as "old" in the JSON.
 JSON_KEYS = {
     "base": "old",
     "student": "new",
@@ -73,6 +76,7 @@ class ComparisonReporter(Reporter[Comparison]):
     def record(self) -> dict[str, Any]:
         """Return the content of the JSON. Scripts split `failures` at the first colon to get each gate's name."""
         comparison, headline = self.comparison, headline_of(self.comparison)
+        # Two counts may find the same fault. People see only one of them, but scripts get both (`with_repeats`).
         findings = statements(comparison, with_repeats=True) + statements_since_first(comparison, with_repeats=True)
         record: dict[str, Any] = {
             "failures": [finding.line(heading=finding.name) for finding in findings if finding.status == FAILED],
@@ -93,7 +97,7 @@ def _junit_cases(comparison: Comparison) -> list[Statement]:
     for check in comparison.current_checks:
         message = check.text
         details = ["it would fail, but the gates switch it off"] if check.would_fail else []
-        if check.outcome and check.name in comparison.metric_gates:
+        if check.outcome and check.name in comparison.metric_gates:  # a gate on a metric, and not a count or the speed
             gate = comparison.metric_gates[check.name]
             message = metric_words(changes.get(gate.metric), gate)
             details.append(sensitivity_words(gate, comparison.scales.get(gate.metric, "")))
@@ -113,6 +117,10 @@ def _as_json(part: Any) -> Any:
         return [_as_json(item) for item in part]
     if not is_dataclass(part):
         return part
-    names = RECORDED if isinstance(part, Comparison) else [field.name for field in fields(part)]
-    keys = [JSON_KEYS.get(name, name) for name in names if name not in NOT_RECORDED]
+    if isinstance(part, Comparison):
+        attributes = list(COMPARISON_ATTRIBUTES)
+    else:
+        attributes = [field.name for field in fields(part) if field.name not in OMITTED_FIELDS]
+    keys = [JSON_KEYS.get(attribute, attribute) for attribute in attributes]
+    # Read each value by its key, since the property may convert it: the key "name" gives the enum `basis` as a string.
     return {key: _as_json(getattr(part, key)) for key in keys}

@@ -1,7 +1,12 @@
 """The main table of several results in two forms for a paper: table.csv and table.tex.
 
 Both have a row for each model, the base first, and a column for each of the suite's main metrics, with its interval.
-The last columns have what each student keeps of the base, as its verdict quotes it.
+The last columns have what each student keeps of the base, as its verdict quotes it. For example:
+
+    Method          Optical flow   Dynamic degree   Motion kept     a `Column` for each title and network
+                    (RAFT)         (RAFT)
+    teacher (base)  10.2           82 %             --              a `Row` for each model
+    dmd (failed)    3.2            65 %             31 %            a `Cell` for each value, with its interval
 
 The CSV file has unrounded numbers. The LaTeX table follows the tables of the Phased DMD paper: arrows show the better
 direction, and the best student is bold, unless it has failed or is undecided.
@@ -33,8 +38,9 @@ from .wording.numbers import counted
 from .wording.shares import noun_of
 
 BASE, STUDENT, UNDISTILLED = "base", "student", "undistilled teacher"
-#: Noise and artefacts look like motion and diversity to these metrics: the paper's, their stand-ins, and the factors'.
-RAISED_BY_ARTEFACTS = {*STAND_INS, *TOPICS["factors"]}.union(*STAND_INS.values())
+#: Noise and artefacts look like motion and diversity to these metrics: the paper's metrics, those that stand in for
+#: them when a network is missing, and those for the diversity of a test world's factors.
+RAISED_BY_ARTEFACTS = {*STAND_INS, *chain.from_iterable(STAND_INS.values()), *TOPICS["factors"]}
 #: The networks that LPIPS can run on, as the stored name of its estimator spells them.
 LPIPS_TRUNKS = "AlexNet", "VGG-16"
 NETWORK_NAMES = {"ocr": "RapidOCR", "sprites": "sprites encoder"} | {key: SOURCES[key].name for key in SOURCES}
@@ -126,13 +132,17 @@ class Cell:
 
 @dataclass(frozen=True)
 class Column:
-    """One metric as one `network` has measured it, with its `cells` by label. `direction` says whether "higher" or
-    "lower" values are better, and is empty if the column does not rank the models. A column `is_share` if its values
-    are shares of the base's."""
+    """One column of the table.
+
+    network    what has measured the metric, such as "RAFT"; empty if that is not shown
+    direction  whether "higher" or "lower" values are better; empty if the column does not rank the models
+    cells      the values, by the model's label
+    is_share   whether the values are shares of the base's
+    """
 
     title: str
-    network: str
-    direction: str
+    network: str = ""
+    direction: str = ""
     cells: dict[str, Cell] = field(default_factory=dict)
     is_share: bool = False
 
@@ -152,9 +162,10 @@ def _metric_columns(results: Mapping[str, SavedResult], judged: Mapping[str, Stu
             network, code = _network(metric, saved.result), saved.record(name).code
             # A user's metric, which has `code`, only ranks the models if it says which values are better.
             direction = "" if code and not code.states_direction else metric.direction
-            head = plain_title(name) if network else title(name)
+            head = plain_title(name) if network else title(name)  # a plain title does not name the estimator again
+            column = columns.setdefault((name, network), Column(head, network, direction))
             fails_on_quality = label in judged and judged[label].comparison.fails_on_quality
-            columns.setdefault((name, network), Column(head, network, direction)).cells[label] = Cell(
+            column.cells[label] = Cell(
                 value=metric.value,
                 text=figure(metric.value, metric.unit, PERCENT_DECIMALS),
                 ends=interval_text(metric, PERCENT_DECIMALS),
@@ -176,7 +187,7 @@ def _network(metric: Metric, result: Result) -> str:
         return "DIS"
     if metric.name == PICTURES_ALIKE:
         return "thumbnails"
-    if spec.needs_reader:
+    if spec.needs_reader:  # a test world has its own code that reads what a sample shows
         return "built-in reader"
     if spec.network == "lpips_trunk":
         return next((trunk for trunk in LPIPS_TRUNKS if trunk in metric.estimator), "")
@@ -184,11 +195,11 @@ def _network(metric: Metric, result: Result) -> str:
 
 
 def _columns_against_base(students: Sequence[Student]) -> list[Column]:
-    # The columns of --same-seed, such as the PSNR to the base's samples.
+    """Return the columns that only students have: those of --same-seed, such as the PSNR, and then what is kept."""
     columns: dict[str, Column] = {}
     for student in students:
         for name, entry in student.same_seed.items():
-            column = columns.setdefault(name, Column(name, "", entry.direction))
+            column = columns.setdefault(name, Column(name, direction=entry.direction))
             column.cells[student.label] = Cell(entry.value, entry.text, entry.ends)
 
     # The shares that answer the suite's question, such as "motion kept", and then that of the sharpness. They have no
@@ -197,14 +208,17 @@ def _columns_against_base(students: Sequence[Student]) -> list[Column]:
     for noun in *nouns, SHARPNESS:
         for student in students:
             if kept := student.kept.get(noun):
-                column = columns.setdefault(f"{noun} kept", Column(f"{noun} kept", "", "", is_share=True))
+                column = columns.setdefault(f"{noun} kept", Column(f"{noun} kept", is_share=True))
                 text, ends = f"{100 * kept.share:.0f}\xa0%", f"{100 * kept.low:.0f} to {100 * kept.high:.0f}"
                 column.cells[student.label] = Cell(kept.share, text, ends, kept.low, kept.high)
     return list(columns.values())
 
 
 def _csv(rows: Sequence[Row], columns: Sequence[Column]) -> list[Sequence[object]]:
-    """Return the header and a line for each model. The intervals and the shares follow the verdict."""
+    """Return the header and a line for each model. The columns are in this order:
+
+    model, role, n, NFE, each metric, verdict, fails on quality, then "... low", "... high" and the shares
+    """
     titles = [column.full_title for column in columns if not column.is_share]
     first_titles = ["model", "role", "n", "NFE", *titles, "verdict", "fails on quality"]
     records = []
@@ -220,16 +234,15 @@ def _csv(rows: Sequence[Row], columns: Sequence[Column]) -> list[Sequence[object
                     record |= {f"{column.full_title} low": cell.low, f"{column.full_title} high": cell.high}
         records.append(record)
     header = list(dict.fromkeys(chain(first_titles, *records)))  # then the other keys, as they first appear
-    return [header, *(list(map(record.get, header)) for record in records)]
+    lines: list[Sequence[object]] = [header]
+    for record in records:
+        lines.append([record.get(key) for key in header])
+    return lines
 
 
 def _latex(rows: Sequence[Row], columns: Sequence[Column]) -> str:
     """Return the file's text. The head has the networks in a second line, and each model has its intervals there."""
-    nfes = {row.label: nfe_of(row.result) for row in rows}
-    if any(nfes.values()):
-        columns = [Column("NFE", "", "", {label: Cell(nfe, str(nfe)) for label, nfe in nfes.items() if nfe}), *columns]
-    if len({row.n for row in rows}) > 1:  # otherwise the caption has the number of prompts
-        columns = [Column("n", "", "", {row.label: Cell(row.n, str(row.n)) for row in rows}), *columns]
+    columns = [*_leading_columns(rows), *columns]
     titles = [escape(column.title[:1].upper() + column.title[1:]) + ARROWS[column.direction] for column in columns]
     networks = [f"({column.network})" if column.network else "" for column in columns]
     body = []
@@ -245,6 +258,17 @@ def _latex(rows: Sequence[Row], columns: Sequence[Column]) -> str:
         head="\n".join([_line("Method", titles), _line("", networks)]),
         body="\n".join(body),
     )
+
+
+def _leading_columns(rows: Sequence[Row]) -> list[Column]:
+    """Return the columns "n" and "NFE" of the LaTeX table, each only if it has something to say."""
+    columns = []
+    if len({row.n for row in rows}) > 1:  # otherwise the caption has the number of prompts
+        columns.append(Column("n", cells={row.label: Cell(row.n, str(row.n)) for row in rows}))
+    nfes = {row.label: nfe_of(row.result) for row in rows}
+    if any(nfes.values()):
+        columns.append(Column("NFE", cells={label: Cell(nfe, str(nfe)) for label, nfe in nfes.items() if nfe}))
+    return columns
 
 
 def _line(first: str, others: Sequence[str]) -> str:

@@ -37,7 +37,8 @@ def show(report: Report, quiet: bool = False, console: Console | None = None) ->
 def on_screen(report: Report) -> Findings:
     """Return the findings with the widest table for the screen.
 
-    Their `narrow` has the same findings with the next narrower table, and so on, in case a table does not fit.
+    They form a chain, from which the terminal prints the first that fits: `screen` has the widest table,
+    `screen.narrow` has the next narrower one, and so on. The chain is built from its narrow end.
     """
     *wider_tables, narrowest = report.screen_tables
     screen = _findings(report, narrowest)
@@ -104,17 +105,26 @@ def _findings(report: Report, table: Table) -> Findings:
 
 def _markdown_of_student(student: Student) -> str:
     """Return the section on one of several students: its headline, its remarks, its next step and its table."""
-    answers, rows = [student.headline, *student.remarks], [row.cells for row in student.rows]
-    return findings.markdown(Findings("", answers, HEAD, rows, legend="", notes=(), next_step=student.next_step.text))
+    section = Findings(
+        headline="",  # the section has its own heading, so the student's headline is only its first sentence
+        answers=[student.headline, *student.remarks],
+        head=HEAD,
+        rows=[row.cells for row in student.rows],
+        legend="",
+        notes=(),
+        next_step=student.next_step.text,
+    )
+    return findings.markdown(section)
 
 
 def _worst_prompts(student: Student) -> list[tuple[str, str]]:
     """Return [(heading, Markdown table)] of the prompts that lost most in the headline's metric, or [] if none lost."""
-    change = student.cause_change or student.main_change
+    change = student.cause_change or student.main_change  # the metric behind the verdict, or else the suite's main one
     if change is None or not student.comparison.has_prompts:
         return []
     rows = []
-    for prompt in [prompt for prompt in by_loss(change, student.comparison) if prompt.loss > 0][:WORST_PROMPTS]:
+    worst_first = [prompt for prompt in by_loss(change, student.comparison) if prompt.loss > 0]
+    for prompt in worst_first[:WORST_PROMPTS]:
         text = prompt.prompt if len(prompt.prompt) <= PROMPT_LENGTH else prompt.prompt[: PROMPT_LENGTH - 1] + "…"
         rows.append([prompt.id, text, f"{prompt.base:.4g}", f"{prompt.student:.4g}"])
     heading = f"The worst prompts of {student.label}, by {loss_title(change)} ({change.metric})"

@@ -1,11 +1,20 @@
 """Counts the samples with each visible artefact, as in "5 of 20 clips stand still (base: 0)".
 
-Such a count is a finding, however wide the confidence interval of a mean is. The steps are:
+Such a count can fail a student, however wide the confidence intervals of its metrics are. The steps are:
 
-1. Run each artefact's detector on the stored statistics of both models' samples.
+1. Detect each artefact in the stored statistics of both models' samples.
 2. Give each count its status (count_rules.py).
-3. Drop the counts that are not worth showing (prominence.py).
-4. Add the count of the clips that decay (decaying_clips.py).
+3. Keep the counts that are worth showing (prominence.py).
+4. For clips, add the count of those that decay (decaying_clips.py).
+
+Two rules look for clips that get worse as they go on:
+
+    colour cast  The colour of the light changes between a clip's start and its end. This is an ordinary artefact, whose
+                 count fails if it is clearly above the base's.
+    decay        A clip changes colour or loses detail clearly more than its partner. Its count only fails if most of
+                 the student's clips decay.
+
+Both find nearly the same clips. So both counts have one name in gates files, DRIFTING, and step 4 keeps only one.
 """
 
 from collections.abc import Sequence
@@ -20,7 +29,7 @@ from ..align.aligned_results import AlignedResults
 from ..checks import FAILED
 from ..evidence import ArtefactCount, Check, count_check
 from ..gate_files import Gates
-from .count_rules import decide_artefacts, decide_with_groups
+from .count_rules import decide_for_report
 from .decaying_clips import check_decay, decaying, has_decay_curves
 from .paired_counts import PairedCounts
 from .prominence import Prominence, prominence_of
@@ -30,9 +39,9 @@ MAX_TITLES = 2  # a joint count names at most this many of its artefacts
 
 def check_artefacts(results: AlignedResults, gates: Gates) -> list[Check]:
     """Return a check for each artefact that is worth showing."""
-    if not has_decay_curves(results):  # as for images
+    if not has_decay_curves(results):  # images have none
         return [count_check(count) for count in count_artefacts(results, gates)]
-    decay = decaying(results.student_samples)  # None if no clip decays; otherwise `excess` is above 0 for those that do
+    decay = decaying(results.student_samples)  # None if no clip decays
     is_decaying = decay.excess > 0 if decay else np.zeros(len(results.student_samples.rows), bool)
     counts = count_artefacts(results, gates, is_decaying)
     return with_decay(counts, check_decay(decay, results, gates) if decay else None)
@@ -41,20 +50,18 @@ def check_artefacts(results: AlignedResults, gates: Gates) -> list[Check]:
 def count_artefacts(
     results: AlignedResults, gates: Gates, is_decaying: np.ndarray | None = None
 ) -> list[ArtefactCount]:
-    """Return the counts that are worth showing. `is_decaying`, bool (n,), marks the student's clips that decay."""
+    """Return the counts that are worth showing (steps 1 to 3).
+
+    `is_decaying`, bool (n,), marks the student's clips that decay. It is None if decay was not measured.
+    """
     detected = _detect(results, is_decaying)
-    # Several artefacts that are too rare to fail alone can fail together. They then share a joint count.
-    statuses, counted_together = decide_with_groups(gates, detected)
+
+    # Artefacts that are each too rare to fail can fail together. Each of them then also carries their joint count.
+    statuses, counted_together = decide_for_report(gates, detected)
     joint_count = None
     if len(counted_together) > 1:
-        joint_count = _joint_count(counted_together, detected, statuses[counted_together[0]], results)
-
-    # An allowed artefact gets the status that it would have if none were allowed. judge.py then lets it pass, and the
-    # report can say that it would have failed.
-    allowed = [name for name in detected if gates.allows(name)]
-    if allowed:
-        if_forbidden = decide_artefacts(replace(gates, forbid=tuple(detected)), detected)
-        statuses |= {name: if_forbidden[name] for name in allowed}
+        joint_status = statuses[counted_together[0]]  # they all have the same status
+        joint_count = _joint_count(counted_together, detected, joint_status, results)
 
     counts = []
     for name, status in statuses.items():
@@ -71,12 +78,10 @@ def _detect(results: AlignedResults, is_decaying: np.ndarray | None) -> dict[str
     base, student = results.samples
     if not (base.has("look") and student.has("look")):  # the column with the thumbnails, which the detectors need
         return {}
-    in_base, in_student = find_artefacts(base, student=False), find_artefacts(student)
+    in_base = find_artefacts(base, student=False)  # the flag selects the base's variant of a detector, if it has one
+    in_student = find_artefacts(student)
     if is_decaying is not None:
-        # DRIFTING is a colour cast that grows during a clip. Light changes in good clips too, so the student's cast
-        # only counts if its clip decays, or if its partner has a cast as well, so that the two counts cancel.
-        partner_has_cast = detectors()[DRIFTING].find(Samples(student.partners, student.rows))
-        in_student[DRIFTING] &= is_decaying | partner_has_cast
+        in_student[DRIFTING] &= _may_count_cast(student, is_decaying)
 
     detected = {}
     for name, detector in detectors().items():
@@ -84,19 +89,34 @@ def _detect(results: AlignedResults, is_decaying: np.ndarray | None) -> dict[str
         occurs = in_base[name].any() or in_student[name].any()
         if is_measured and occurs and name not in results.base.inapplicable_artefacts:
             detected[name] = PairedCounts(
-                in_base[name], in_student[name], base.prompt_numbers, student.prompt_numbers, detector.in_twos
+                base=in_base[name],
+                student=in_student[name],
+                base_prompt_indices=base.prompt_numbers,
+                student_prompt_indices=student.prompt_numbers,
+                in_twos=detector.in_twos,  # whether one accident marks two samples, as a duplicate does
             )
-    # "Too bright" is relative to the partner. If the base is more often the brighter side, `dim` counts that instead.
+    # A sample is "too bright" if its partner is "too dark". Unless the student is more often the brighter side, the
+    # count of bright samples would only repeat the count of dark samples from the base's point of view.
     if BRIGHT in detected and detected[BRIGHT].worse_prompt_count <= detected[BRIGHT].better_prompt_count:
         del detected[BRIGHT]
     return detected
 
 
-def with_decay(counts: Sequence[ArtefactCount], decay: Check | None) -> list[Check]:
-    """Return the checks of the `counts`, with the check of `decay` in place of the count of growing colour casts.
+def _may_count_cast(student: Samples, is_decaying: np.ndarray) -> np.ndarray:
+    """Return in which of the student's clips a colour cast counts, bool (n,).
 
-    A clip that decays and a clip with a growing colour cast have nearly the same fault. Both counts have the name
-    DRIFTING, and only one is shown. That is the decay, unless only the casts fail, which need no majority to do so.
+    The light changes in good clips too, so a cast usually counts only in a clip that also decays. It counts as well if
+    the partner has a cast. That cast is in the base's count, and the student would otherwise seem to have improved.
+    """
+    base_clips = Samples(rows=student.partners, partners=student.rows)  # in the order of the student's clips
+    partner_has_cast = detectors()[DRIFTING].find(base_clips)
+    return is_decaying | partner_has_cast
+
+
+def with_decay(counts: Sequence[ArtefactCount], decay: Check | None) -> list[Check]:
+    """Return the checks of the `counts`, with the check of `decay` in place of the count of colour casts (step 4).
+
+    If the casts fail and the decay does not, the casts stay instead, so that their failure is not lost.
     """
     casts = next((count for count in counts if count.name == DRIFTING), None)
     if decay is None or (casts and casts.status == FAILED and decay.status != FAILED):
@@ -104,7 +124,8 @@ def with_decay(counts: Sequence[ArtefactCount], decay: Check | None) -> list[Che
     checks = [decay]
     for count in counts:
         if count is not casts:
-            # "9 clips show decay over time or blur" would only repeat a failed decay with another number.
+            # After "12 clips darken" has failed, the joint count "9 clips show decay over time or blur" would only
+            # repeat it with another number. Reports for people skip a check that `is_repeat`.
             is_counted_with_casts = bool(casts and casts.joint and count.joint)
             checks.append(replace(count_check(count), is_repeat=is_counted_with_casts and decay.status == FAILED))
     return checks
@@ -113,21 +134,29 @@ def with_decay(counts: Sequence[ArtefactCount], decay: Check | None) -> list[Che
 def _joint_count(
     names: list[str], detected: dict[str, PairedCounts], status: str, results: AlignedResults
 ) -> ArtefactCount:
-    """Return the count of the samples that have any of the artefacts `names`. The first name has the largest rise."""
+    """Return the count of the samples with any of these artefacts, as in "9 of 20 clips show flicker or blur".
+
+    The count is named after the first of the `names`, which has the largest rise.
+    """
+    titles = [TITLES.get(name, name) for name in names[:MAX_TITLES]]
+    if len(names) > MAX_TITLES:
+        titles.append("other artefacts")
+    description = f"show {', '.join(titles[:-1])} or {titles[-1]}"
+
     parts = [detected[name] for name in names]
     in_base = np.any([part.base for part in parts], axis=0)
     in_student = np.any([part.student for part in parts], axis=0)
     with_any = replace(parts[0], base=in_base, student=in_student)
-    titles = [TITLES.get(name, name) for name in names[:MAX_TITLES]]
-    if len(names) > MAX_TITLES:
-        titles.append("other artefacts")
-    count = _as_evidence(names[0], f"show {', '.join(titles[:-1])} or {titles[-1]}", with_any, status, results)
+    count = _as_evidence(names[0], description, with_any, status, results)
+    # The numbers cover every affected sample, so that a reader can recount them. The p-value is computed as for the
+    # status, which ignores an artefact in a prompt where both models show it equally often.
     return replace(count, p=PairedCounts.together(parts).p)
 
 
 def _as_evidence(
     name: str, description: str, count: PairedCounts, status: str, results: AlignedResults
 ) -> ArtefactCount:
+    """Return the record of a count that reports and the JSON show."""
     affected = list(compress(results.student_samples.rows, count.student))
     return ArtefactCount(
         name=name,

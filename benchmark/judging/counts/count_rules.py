@@ -9,6 +9,7 @@ chance, and so need more proof. Everywhere, `names` are the artefacts of one cou
 """
 
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 
 from ...artefacts.detectors import of_nearly_all
 from ...artefacts.faults import STILL_START, detectors
@@ -31,19 +32,34 @@ RELATIVE_ALPHA_SHARE = 0.2
 CHANCE_PROMPTS = 3
 
 
+def decide_for_report(gates: Gates, counts: Mapping[str, PairedCounts]) -> tuple[dict[str, str], list[str]]:
+    """Return the status of each artefact's count by its name, and the artefacts that owe their status to a group.
+
+    An artefact that the gates allow gets the status that it would have if they allowed none. judge.py lets it pass
+    anyway, and the report can then say that it would have failed.
+    """
+    statuses, counted_together = _decide_alone_and_in_groups(gates, counts)
+    allowed = [name for name in counts if gates.allows(name)]
+    if allowed:
+        if_forbidden = decide_artefacts(replace(gates, forbid=tuple(counts)), counts)
+        statuses |= {name: if_forbidden[name] for name in allowed}
+    return statuses, counted_together
+
+
 def decide_artefacts(gates: Gates, counts: Mapping[str, PairedCounts]) -> dict[str, str]:
-    """Return the status of each artefact's count, by the artefact's name, before the gates' `allow` applies."""
-    statuses, _ = decide_with_groups(gates, counts)
+    """Return only the statuses, by name. An artefact that the gates allow is judged too, but joins no group."""
+    statuses, _ = _decide_alone_and_in_groups(gates, counts)
     return statuses
 
 
-def decide_with_groups(gates: Gates, counts: Mapping[str, PairedCounts]) -> tuple[dict[str, str], list[str]]:
-    """Return the status of each artefact's count, and the artefacts that owe their status to a joint count.
+def _decide_alone_and_in_groups(gates: Gates, counts: Mapping[str, PairedCounts]) -> tuple[dict[str, str], list[str]]:
+    """Judge each artefact alone, and then the forbidden artefacts in groups, such as "flicker or blur".
 
-    Each artefact is judged alone, and then in groups (joint_counts.py). If a group is worse than everything before it,
-    its main artefacts get its status, because reports list artefacts and not groups.
+    Reports list artefacts and not groups. So if a group is worse than everything before it, its main artefacts get its
+    status. Returns the statuses, and the main artefacts of the last such group. joint_counts.py chooses the groups.
     """
     forbidden = [name for name in counts if not gates.allows(name)]
+    # A blank or frozen sample, a "total failure", hides its other artefacts, which must not look like a gain.
     total_failures, counts = discount_hidden_artefacts(forbidden, counts)
     statuses = {name: _status([name], count, counts, gates) for name, count in counts.items()}
 

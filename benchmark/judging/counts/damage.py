@@ -18,18 +18,14 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from pdmd.io.files import is_pointer
-
-from ...artefacts.detectors import ItemRow
 from ...artefacts.differences import differences_of_signatures
 from ...artefacts.faults import FAULTS
 from ...artefacts.same_sample import Damage, damage_of
 from ...artefacts.signature import Signature
-from ...results import signatures
 from ...stats import ROUNDING
-from ..align.aligned_results import AlignedResults, ReadSignature
+from ..align.aligned_results import AlignedResults
 from ..checks import FAILED, PASSED, UNDECIDED, Caveat
-from ..evidence import Check, LostPart, count_check
+from ..evidence import Check, count_check
 from ..gate_files import Gates
 from .count_rules import ALLOWED_RISE
 from .majority import count_against_reference, decide_majority
@@ -93,19 +89,21 @@ def count_damage(
 ) -> tuple[Check, ...]:
     """Return one check that counts the student's samples with any damage, or no check if there are none.
 
-    `main_damages` has the most telling damage of each damaged sample. The check names the most frequent of them, as
-    in "8 of 10 clips are damaged (too dark)".
+    `damage_by_sample` has an entry for each of the student's samples, which is empty for a sound sample. The check
+    names the most frequent of the `main_damages`, as in "8 of 10 clips are damaged (too dark)". The caller passes the
+    most telling damage of each sample whose damage it can name.
     """
     if not any(damage_by_sample):
         return ()
     severities = np.array([severity_of(damages) for damages in damage_by_sample])
-    [(cause, frequency)] = Counter(damage.words for damage in main_damages).most_common(1)
-    if 2 * frequency <= np.count_nonzero(severities):
-        cause += ", among other faults"
-    description = f"{FAULTS[fault_name].description} ({cause})"
+    [(words, frequency)] = Counter(damage.words for damage in main_damages).most_common(1)
+    if frequency <= np.count_nonzero(severities) / 2:
+        words += ", among other faults"
+    description = f"{FAULTS[fault_name].description} ({words})"
     status = _status(damage_by_sample, severities, gates)
     is_notable = status != PASSED or float((severities > GROSS_SEVERITY).mean()) >= HEADLINE_RISE
-    return (count_check(count_against_reference(fault_name, description, severities, results, status, is_notable)),)
+    count = count_against_reference(fault_name, description, severities, results, status, is_notable)
+    return (count_check(count),)
 
 
 def _status(damage_by_sample: Sequence[Sequence[Damage]], severities: np.ndarray, gates: Gates) -> str:
@@ -118,49 +116,3 @@ def _status(damage_by_sample: Sequence[Sequence[Damage]], severities: np.ndarray
     in_whole_frame = sum(is_gross(damages) and damages[0].cause != "region" for damages in damage_by_sample)
     several_are_gross = in_whole_frame > 1 and in_whole_frame / len(severities) > ALLOWED_RISE + ROUNDING
     return UNDECIDED if most_may_be_damaged or several_are_gross else status_of_gross
-
-
-@dataclass(frozen=True)
-class StoredSignatures:
-    """Reads the signatures that two results have stored. A signature is None if its result lacks it."""
-
-    results: AlignedResults
-    read_base: ReadSignature
-    read_student: ReadSignature
-
-    def of_samples(self, base_row: ItemRow, student_row: ItemRow) -> tuple[Signature | None, Signature | None]:
-        return self.read_base(base_row.get("sha256", "")), self.read_student(student_row.get("sha256", ""))
-
-    def of_input_images(self, base_row: ItemRow, student_row: ItemRow) -> tuple[Signature | None, Signature | None]:
-        base_key, student_key = (signatures.INPUT + row.get("sha256", "") for row in (base_row, student_row))
-        return self.read_base(base_key), self.read_student(student_key)
-
-    @property
-    def are_expected(self) -> bool:
-        """Whether both results should have their signatures. That is not so if one never had any, or if both were
-        archived without them, as the results in reports/real are. A baseline always has to keep its own."""
-        sides = self.results.base, self.results.student
-        if not all(saved.had_signatures for saved in sides):
-            return False
-        has_a_file = any(saved.path.with_name(signatures.FILE).is_file() for saved in sides)
-        return has_a_file or self.results.base.result.is_baseline
-
-    def report_missing(self, fault_name: str, gates: Gates, consequence: str) -> DamageFindings:
-        """Name the side that lacks its signatures, unless the gates allow the fault. If they `are_expected`, that is a
-        check that rules out a pass, and otherwise a caveat."""
-        in_base, in_student = self.of_samples(*self.results.paired_rows[0])
-        if gates.allows(fault_name) or (in_base and in_student):
-            return DamageFindings()
-        side, saved = ("student", self.results.student) if in_base else ("base", self.results.base)
-        cause = f"the {side} lacks {signatures.FILE}"
-        if not self.are_expected:
-            return DamageFindings(caveats=(Caveat(consequence, f"{cause}; measure it again"),))
-        file = saved.path.with_name(signatures.FILE)
-        remedy = f"commit {signatures.FILE} with the {side}'s other files, or measure the {side} again"
-        if is_pointer(file):
-            cause, remedy = f"the {side}'s {signatures.FILE} is only a Git LFS pointer", "run git lfs pull"
-        elif file.is_file():
-            cause = f"the {side}'s {signatures.FILE} is of other samples"
-        advice = f'{remedy}; to do without this check, write allow = ["{fault_name}"] in a gates file'
-        check = Check(fault_name, UNDECIDED, f"{consequence}, since {cause}", evidence=LostPart(advice))
-        return DamageFindings((check,))

@@ -25,17 +25,18 @@ from ..align.aligned_results import AlignedResults
 from ..checks import is_worse
 from ..evidence import Check
 from ..gate_files import Gates
-from .damage import DamageFindings, StoredSignatures, count_damage
+from .damage import DamageFindings, count_damage
 from .framing import shared_parts
 from .harmless_changes import stuck_cells
-from .pair_damage import JudgedPair, Pair, PairJudge, PairKind, comparable_pair, comparable_pairs, runs_backward
+from .pair_damage import JudgedPair, PairJudge, PairKind, runs_backward
+from .stored_pairs import Pair, StoredSignatures, comparable_pair, comparable_pairs
 from .swapped_colours import check_colours
 from .wrong_starts import check_first_frames
 
 #: Samples with a shorter side, in pixels, are only checked for swapped colours. The limits of damage were made for real
 #: samples, and in a toy model's sample a redrawn object looks like a damaged region.
 MIN_SIDE_PIXELS = 96
-SURVEYED_PAIRS = 9
+SURVEYED_PAIRS = 9  # these pairs are read first, to see whether the two models draw the same scenes at all
 #: The other pairs are only read if this share of the surveyed pairs show the same scene.
 MIN_SAME_SCENE_SHARE = 2 / 9
 #: The frames of cached and quantised models are typically more similar to the base's than this, unlike a student's.
@@ -54,38 +55,52 @@ def check_damage(results: AlignedResults, gates: Gates) -> DamageFindings:
         stored = StoredSignatures(results, read_base, read_student)
         findings = _check_partners(stored, gates, may_reframe=not is_image_to_video)  # an input image fixes the framing
         starts = check_first_frames(stored, gates) if is_image_to_video else DamageFindings()
+    # Both checks have a caveat if the signatures are missing, and one is enough.
     return replace(findings, checks=starts.checks + findings.checks, caveats=starts.caveats or findings.caveats)
 
 
 def _check_partners(stored: StoredSignatures, gates: Gates, may_reframe: bool) -> DamageFindings:
-    """`may_reframe` says whether a sound student may show its partner's scene shifted or zoomed."""
-    results, student = stored.results, stored.results.student_samples
-    is_large = np.median(np.minimum(student.column("height"), student.column("width"))) >= MIN_SIDE_PIXELS
+    """Count the damaged pairs, and the samples with swapped colours.
 
-    # 1. Read a few pairs. If they have no signatures, say so, unless this check would probably not have applied.
-    surveyed = list(comparable_pairs(stored, evenly(results.paired_rows, SURVEYED_PAIRS)))
+    `may_reframe` says whether a sound student may show its partner's scene shifted or zoomed.
+    """
+    surveyed = list(comparable_pairs(stored, evenly(stored.results.paired_rows, SURVEYED_PAIRS)))
     if not surveyed:
-        has_thumbnails = student.has("look")
-        may_apply = is_large and not results.most_pairs_look_unrelated
-        if has_thumbnails and (stored.are_expected or may_apply):
-            return stored.report_missing(DAMAGED, gates, "the check for damaged samples did not run")
-        return DamageFindings()
-    if not is_large:
+        return _without_signatures(stored, gates)
+    if not _has_large_samples(stored.results):
         return DamageFindings(check_colours(stored, gates))
 
-    # 2. If some of them show one scene, judge all pairs.
     findings = DamageFindings()
-    if np.mean([_shows_one_scene(pair, may_reframe) for pair in surveyed]) >= MIN_SAME_SCENE_SHARE:
+    same_scene_share = np.mean([_shows_one_scene(pair, may_reframe) for pair in surveyed])
+    if same_scene_share >= MIN_SAME_SCENE_SHARE:
         findings = _count_damaged_pairs(stored, gates, may_reframe)
-
-    # 3. Swapped colours also show between different scenes.
-    if not any(check.blocks_pass for check in findings.checks):
+    if not any(check.blocks_pass for check in findings.checks):  # swapped colours also show between different scenes
         findings = replace(findings, checks=findings.checks + check_colours(stored, gates))
+    return _with_closeness(findings, surveyed)
 
-    # 4. Note for the advice whether the student draws nearly the base's frames, or only its first frames.
-    if np.mean([len(pair.base) != len(pair.student) for pair in surveyed]) > 1 / 2:  # their middles are other moments
+
+def _without_signatures(stored: StoredSignatures, gates: Gates) -> DamageFindings:
+    """Say that the check did not run, if the signatures should be there or if the check would probably have applied."""
+    results = stored.results
+    has_thumbnails = results.student_samples.has("look")  # they tell whether the pairs look related
+    may_apply = _has_large_samples(results) and not results.most_pairs_look_unrelated
+    if has_thumbnails and (stored.are_expected or may_apply):
+        return stored.report_missing(DAMAGED, gates, "the check for damaged samples did not run")
+    return DamageFindings()
+
+
+def _has_large_samples(results: AlignedResults) -> bool:
+    short_sides = np.minimum(results.student_samples.column("height"), results.student_samples.column("width"))
+    return bool(np.median(short_sides) >= MIN_SIDE_PIXELS)
+
+
+def _with_closeness(findings: DamageFindings, surveyed: Sequence[Pair]) -> DamageFindings:
+    """Add whether the student draws nearly the base's frames, or only its first frames. The advice depends on that."""
+    most_lengths_differ = np.mean([len(pair.base) != len(pair.student) for pair in surveyed]) > 1 / 2
+    if most_lengths_differ:  # their middle frames show different moments
         return findings
-    if np.median([similarity(*_lumas(pair)) for pair in surveyed]) > CLOSE_SIMILARITY:
+    in_the_middle = np.median([similarity(*_lumas(pair)) for pair in surveyed])
+    if in_the_middle > CLOSE_SIMILARITY:
         return replace(findings, follows_its_base=True)
     at_the_start = np.median([similarity(*_lumas(pair, first_frames=True)) for pair in surveyed])
     return replace(findings, shares_first_frames=bool(at_the_start > CLOSE_SIMILARITY))
@@ -94,6 +109,7 @@ def _check_partners(stored: StoredSignatures, gates: Gates, may_reframe: bool) -
 def _shows_one_scene(pair: Pair, may_reframe: bool) -> bool:
     """Return whether a pair's middle frames are similar, or whether one clip is the other backward."""
     base, student = _lumas(pair)
+    # MAX_REDRAWN is the largest share of a scene that may differ, and 1 - similarity estimates that share.
     if 1 - similarity(base, student) < MAX_REDRAWN or runs_backward(pair):
         return True
     # Aligning the frames is slow, so it comes last. `redrawn` is the share of the scene that still differs then.
@@ -111,7 +127,8 @@ def _count_damaged_pairs(stored: StoredSignatures, gates: Gates, may_reframe: bo
     results, rows = stored.results, stored.results.paired_rows
 
     # Sort each pair into a kind (pair_damage.py). A pair that cannot be compared is sound.
-    pair_judge = PairJudge(gates.allowed_causes, may_reframe, stuck_cells(comparable_pairs(stored, rows)))
+    stuck = stuck_cells(comparable_pairs(stored, rows))  # a place where most pairs differ, such as a broken tile
+    pair_judge = PairJudge(gates.allowed_causes, may_reframe, stuck)
     judged = []
     files: dict[PairKind, list[str]] = {kind: [] for kind in PairKind}
     for base_row, student_row in rows:
@@ -143,6 +160,8 @@ def _count_damaged_pairs(stored: StoredSignatures, gates: Gates, may_reframe: bo
 
 def with_repeats_marked(checks: Sequence[Check], main_cause: str) -> list[Check]:
     """Return all checks, with "8 clips are damaged" marked as a repeat if "8 clips are blurred" says it better.
+
+    judge.py calls this once it has the checks of all rules. Reports for people then skip the repeat.
 
     The count of an artefact says it better if it has the damage's `main_cause`, most of the damaged prompts, and a
     status that is at least as bad.

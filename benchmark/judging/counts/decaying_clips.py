@@ -61,7 +61,7 @@ def has_decay_curves(results: AlignedResults) -> bool:
 
 
 def decaying(student: Samples) -> Decaying | None:
-    """Return how these clips decay against their partners, or None if no clip does."""
+    """Return how these clips decay against their partners, or None if no clip does. It works for the base's too."""
     allowance = _motion_allowance(student)
     curves = {}  # by kind: each clip's excess over time (n, times)
     final_excess = {}  # by kind: the mean of the later part of each curve (n,)
@@ -76,7 +76,7 @@ def decaying(student: Samples) -> Decaying | None:
     has_kind = {kind: final_excess[kind] > 1 for kind in DECAYS}
     main_kind = max(DECAYS, key=lambda kind: int(has_kind[kind].sum()))
     decaying_curves = curves[main_kind][has_kind[main_kind]]
-    first_times_over_limit = TIMES[(decaying_curves > 1).argmax(axis=1)]
+    first_times_over_limit = TIMES[(decaying_curves > 1).argmax(axis=1)]  # as shares of a clip
     return Decaying(
         kind=main_kind,
         description=_in_words(student, has_kind[COLOUR], has_kind[FADING]),
@@ -95,7 +95,7 @@ def _motion_allowance(student: Samples) -> np.ndarray:
 def check_decay(decay: Decaying, results: AlignedResults, gates: Gates) -> Check | None:
     """Return the check of the student's decay, or None if it is not worth showing, since good models decay at times."""
     student = results.student_samples
-    base = Samples(student.partners, student.rows)  # the same pairs, with the roles swapped
+    base = Samples(rows=student.partners, partners=student.rows)  # the base's clips, in the order of the student's
 
     # The student needs at least two decaying clips, and clearly more than the base.
     base_decay = decaying(base)
@@ -141,8 +141,8 @@ def _in_words(student: Samples, discolours: np.ndarray, fades: np.ndarray) -> st
         return either if some_only_discolour else FADING.description
 
     # Every decaying clip changes colour, so name the changes that they all share.
-    shared_changes = colour_changes(list(compress(student.rows, discolours)))
-    if not some_only_discolour:
+    shared_changes = colour_changes(list(compress(student.rows, discolours)))  # such as ["darken"]
+    if not some_only_discolour:  # every clip also loses detail
         return " and ".join([*shared_changes[:1], FADING.description])
     if shared_changes:
         return " and ".join(shared_changes[:2])

@@ -4,8 +4,9 @@ with_tone_of          another brightness, contrast or amount of colour
 with_sharpness_of     a sharper picture
 with_things_in_place  things in other places, such as a ball on the left of the same lawn instead of on the right
 
-All work on the cells of signatures, uint8 (key frames, rows, columns, channels). A cell's "appearance" is four of its
-channels: its luma, its two chroma values and its detail.
+All work on the cells of signatures, uint8 (key frames, rows, columns, channels). The channels are, in this order: the
+luma, two chroma values, the detail and the fine detail. The first four are a cell's "appearance". Both kinds of detail
+are stored as logarithms, so that twice the detail adds DOUBLING.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -98,7 +99,7 @@ def with_things_in_place(base: Signature, student: Signature, stuck: StuckCells)
     if not (share_a_background and _has_moved_thing(base_cells[changes], student_cells[changes])):
         return student
     cells = student.cells.copy()
-    is_stuck = stuck.get(base.cells.shape[1:], np.False_)
+    is_stuck = stuck.get(base.cells.shape[1:], np.False_)  # by default, no cell is stuck
     for frame, is_changed in enumerate(changes & ~is_stuck):
         rows, columns = np.nonzero(is_changed)
         new_cells = student_cells[frame, rows, columns]

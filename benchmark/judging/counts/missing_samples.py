@@ -41,10 +41,10 @@ def check_missing(results: AlignedResults) -> tuple[Check, ...]:
     """Return one check that counts what the student lacks, or no check if it lacks little or nothing.
 
     failed     if the student lacks a whole prompt, or has an unreadable sample
-    undecided  if it lacks more than MAX_DAMAGED_SHARE (5 %) of the base's material: seeds, frames, or the right size.
-               The same holds if no sample of a prompt can be read
+    undecided  if its gaps add up to more than MAX_DAMAGED_SHARE (5 %) of the base's samples
 
-    Another tool's files may be odd, so the same share of them may be unreadable.
+    If another tool has made the student's files, 5 % of them may be unreadable without a failure. The check is then
+    still undecided if a prompt has no readable sample at all.
     """
     student = results.student
     gaps: list[Gap] = []
@@ -54,13 +54,14 @@ def check_missing(results: AlignedResults) -> tuple[Check, ...]:
         total += len(expected)
         gaps += _gaps_in(prompt, expected, results)
 
-    tolerated = MAX_DAMAGED_SHARE * total + ROUNDING
-    lacks_prompt = any(gap.prompt not in student.by_prompt for gap in gaps)
+    tolerated = MAX_DAMAGED_SHARE * total + ROUNDING  # samples
+    tolerated_unreadable = tolerated if student.is_from_another_tool else 0
     unreadable = [gap for gap in gaps if gap.lack is Lack.UNREADABLE]
-    has_unseen_prompt = any(not any(map(is_readable, student.by_prompt[gap.prompt])) for gap in unreadable)
-    if lacks_prompt or len(unreadable) > (tolerated if student.is_from_another_tool else 0):
+    lacks_prompt = any(gap.prompt not in student.by_prompt for gap in gaps)
+    has_unreadable_prompt = any(_are_all_unreadable(student.by_prompt[gap.prompt]) for gap in unreadable)
+    if lacks_prompt or len(unreadable) > tolerated_unreadable:
         status = FAILED
-    elif has_unseen_prompt or sum(gap.share for gap in gaps) > tolerated:
+    elif has_unreadable_prompt or sum(gap.share for gap in gaps) > tolerated:
         status = UNDECIDED
     else:
         return ()
@@ -80,6 +81,10 @@ def check_missing(results: AlignedResults) -> tuple[Check, ...]:
     return (count_check(count),)
 
 
+def _are_all_unreadable(rows: Sequence[ItemRow]) -> bool:
+    return not any(is_readable(row) for row in rows)
+
+
 def _expected_samples(base_rows: Sequence[ItemRow], results: AlignedResults) -> list[ItemRow]:
     """Return the base's samples of one prompt that the student should have too."""
     student = results.student
@@ -92,9 +97,8 @@ def _expected_samples(base_rows: Sequence[ItemRow], results: AlignedResults) -> 
 def _gaps_in(prompt: str, expected: list[ItemRow], results: AlignedResults) -> list[Gap]:
     """Return a gap for each of a prompt's `expected` samples that has no whole partner in the student."""
     student_rows = results.student.by_prompt.get(prompt, [])
-    if (
-        prompt in results.prompts_with_other_seeds
-    ):  # the seeds differ on purpose, so the samples are paired in their order
+    # Find the student's row for each key of the base. If the seeds differ on purpose, pair the samples in their order.
+    if prompt in results.prompts_with_other_seeds:
         partners = dict(zip(map(key_of, expected), student_rows, strict=False))
     else:
         partners = {key_of(row): row for row in student_rows}

@@ -6,12 +6,16 @@ Each excuse undoes a harmless change in the student's sample, and the pair is so
 1. Things have moved, such as a ball that lies on the left of the same lawn instead of on the right.
 2. The tone differs mildly, such as a little more contrast, or the picture is mildly sharper.
 3. The framing differs, such as a zoom by 20 %. The part that both samples show then gets the first two excuses again.
+
+A sample that is mirrored, or a clip that runs backward, is a good picture, and so only counts as mildly damaged.
+
+A `Damage` has a `fault`, which is a row of artefacts/faults.py, and a `cause`, which is the family of that fault. For
+example, the faults SCENE (another scene) and BLANK (an empty picture) both have the cause "scene".
 """
 
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 from enum import Enum, auto
-from typing import NamedTuple
 
 import numpy as np
 
@@ -20,16 +24,15 @@ from ...artefacts.cells import LUMA
 from ...artefacts.detectors import STOPS_EARLY, ItemRow
 from ...artefacts.faults import FAULTS, MIRRORED, SCENE
 from ...artefacts.same_sample import MAX_MISPLACED, Damage
-from ...artefacts.signature import Signature
-from ...samples.black import is_black
-from .damage import StoredSignatures, damage_above_tolerance, have_same_grid, is_gross
+from .damage import damage_above_tolerance, is_gross
 from .framing import shared_parts
 from .harmless_changes import StuckCells, with_sharpness_of, with_things_in_place, with_tone_of
+from .stored_pairs import Pair
 
-
-class Pair(NamedTuple):
-    base: Signature
-    student: Signature
+#: A clip starts late if it first stands still for more than this share of its length. An early stop has the same limit.
+STARTS_LATE = STOPS_EARLY
+#: A damage's `excess` is its difference divided by the tolerance, so this is the mildest damage that there is.
+MILDEST_EXCESS = 1.0
 
 
 class PairKind(Enum):
@@ -60,18 +63,18 @@ class PairJudge:
 
     def judge(self, pair: Pair, base_row: ItemRow) -> JudgedPair:
         ignored = [*self.allowed_causes, "speed"]  # the gates on motion judge the speed
-        # The column "still_lead" says for how much of its start a clip stands still.
-        base_starts_late = float(base_row.get("still_lead") or 0) > STOPS_EARLY
-        if base_starts_late:
+        share_before_base_moves = float(base_row.get("still_lead") or 0)
+        if share_before_base_moves > STARTS_LATE:
             ignored.append("jump")  # against such a base, any motion at the start looks like a jump
 
         damages = self._unexcused_damage(pair, ignored)
         if runs_backward(pair):
-            backward = Damage(FAULTS["order"], "the frames run backward", excess=1.0)
+            backward = Damage(FAULTS["order"], "the frames run backward", MILDEST_EXCESS)
             return JudgedPair(PairKind.DAMAGED, _as_mildly_flipped(backward, damages))
         if not damages:
             return JudgedPair(PairKind.SOUND)
-        parts = shared_parts(*pair) if self.may_reframe else None
+
+        parts = shared_parts(*pair) if self.may_reframe else None  # the third excuse
         if parts:
             damages = self._unexcused_damage(Pair(*parts), ignored)
             if not damages:
@@ -88,11 +91,14 @@ class PairJudge:
         """Return all of a pair's damage, or an empty list if the first two excuses together explain it."""
         base, student = pair
         damages = remaining = damage_above_tolerance(base, student, ignored)
+
         causes = {damage.cause for damage in damages}
-        if "region" in causes and SCENE not in causes:  # a part of the same scene differs, so a thing may have moved
+        if "region" in causes and "scene" not in causes:  # a part of the same scene differs, so a thing may have moved
             student = with_things_in_place(base, student, self.stuck)
             remaining = damage_above_tolerance(base, student, ignored)
-        if remaining and not is_gross(remaining) and len(base) == len(student):  # the tone only excuses mild damage
+
+        has_same_length = len(base) == len(student)
+        if remaining and not is_gross(remaining) and has_same_length:  # the tone only excuses mild damage
             student = with_tone_of(base, student)
             remaining = damage_above_tolerance(base, student, ignored)
             if any(damage.cause == "noise" for damage in remaining):  # any gain of detail is called noise
@@ -101,17 +107,22 @@ class PairJudge:
 
 
 def runs_backward(pair: Pair) -> bool:
-    """Return whether the student's clip begins with the base's last frame, and ends with the base's first frame.
+    """Return whether the student's clip begins with the base's last frame, and ends with the base's first frame."""
+    base, student = pair.base.cells[..., LUMA], pair.student.cells[..., LUMA]  # (key frames, rows, columns)
+    begins_with_the_end = _shows_other_end(student[0], same_end=base[0], other_end=base[-1])
+    return begins_with_the_end and _shows_other_end(student[-1], same_end=base[-1], other_end=base[0])
 
-    Both frames must fit much better there than at their own time, which rules out a still clip and a loop.
+
+def _shows_other_end(frame: np.ndarray, same_end: np.ndarray, other_end: np.ndarray) -> bool:
+    """Return whether the student's `frame` shows the base's frame from the other end of the clip. All three are lumas.
+
+    It must be closer to the other end than to the same end by the factor MAX_MISPLACED (1.6). That rules out a still
+    clip and a loop, whose two ends look the same.
     """
-    base, student = (signature.cells[..., LUMA] for signature in pair)
-    for end, other_end in (0, -1), (-1, 0):
-        # One grey level is added to each distance, for clips that hardly move.
-        in_order, backward = 1 + abs(base[[end, other_end]].astype(np.float32) - student[end]).mean(axis=(1, 2))
-        if in_order <= MAX_MISPLACED * backward or similarity(base[other_end], student[end]) <= MIN_FLIPPED_SIMILARITY:
-            return False
-    return True
+    # One grey level is added to each distance, so that their ratio stays near 1 for a clip that hardly moves.
+    to_same_end = 1 + abs(same_end.astype(np.float32) - frame).mean()
+    to_other_end = 1 + abs(other_end.astype(np.float32) - frame).mean()
+    return bool(to_same_end > MAX_MISPLACED * to_other_end and similarity(other_end, frame) > MIN_FLIPPED_SIMILARITY)
 
 
 def _as_mildly_flipped(flip: Damage, damages: Sequence[Damage]) -> list[Damage]:
@@ -120,34 +131,5 @@ def _as_mildly_flipped(flip: Damage, damages: Sequence[Damage]) -> list[Damage]:
     Such a sample differs from its partner nearly everywhere, yet it is a good picture. It should keep the model from
     passing, but not fail it.
     """
-    mild_flip = replace(flip, excess=1.0)  # just at the tolerance, and so mild
-    return [mild_flip, *(damage for damage in damages if damage.cause == "colour")]
-
-
-# Reading the pairs
-
-
-def comparable_pairs(stored: StoredSignatures, rows: Iterable[tuple[ItemRow, ItemRow]]) -> Iterator[Pair]:
-    for base_row, student_row in rows:
-        if pair := comparable_pair(stored, base_row, student_row):
-            yield pair
-
-
-def comparable_pair(stored: StoredSignatures, base_row: ItemRow, student_row: ItemRow) -> Pair | None:
-    """Return a pair's signatures, or None if either is missing, if their grids differ, or if the base is black."""
-    base, student = stored.of_samples(base_row, student_row)
-    if not (base and student and have_same_grid(base, student)) or is_black(base_row):
-        return None
-    return Pair(_without_extra_frame(base, student), _without_extra_frame(student, base))
-
-
-def _without_extra_frame(clip: Signature, other: Signature) -> Signature:
-    """Return a clip's signature without one frame, if the clip is exactly one frame longer than the `other`.
-
-    Tools that convert clips often lose a frame. The key frames are then close enough, and the timeline loses the frame
-    whose removal brings it closest to the other's timeline.
-    """
-    if len(clip) != len(other) + 1 or len(clip.cells) != len(other.cells):
-        return clip
-    timelines = (np.delete(clip.timeline, frame, axis=0) for frame in range(len(clip)))
-    return Signature(clip.cells, min(timelines, key=lambda timeline: abs(timeline - other.timeline).sum()))
+    wrong_colours = [damage for damage in damages if damage.cause == "colour"]
+    return [replace(flip, excess=MILDEST_EXCESS), *wrong_colours]

@@ -3,6 +3,9 @@
 If a student draws other scenes than its base, no single pair proves such a bug. But two models give a prompt similar
 colours, such as green grass and a blue sky. So each bug is undone in turn. That moves a sound student's colours away
 from the base's in most prompts, and it moves the colours of a student with that bug closer.
+
+A "repair" undoes one bug. Its "gain" in a pair says by how many grey levels it brings the student's colours closer to
+the base's. The gain is negative if the repair harms.
 """
 
 from collections.abc import Sequence
@@ -19,13 +22,13 @@ from ...stats import sign_flip
 from ..checks import FAILED, PASSED, UNDECIDED
 from ..evidence import Check, count_check
 from ..gate_files import Gates
-from .damage import StoredSignatures
 from .majority import count_against_reference
-from .pair_damage import comparable_pair
+from .stored_pairs import StoredSignatures, comparable_pair
 
-#: The matrices that undo the bugs in an RGB colour: the five wrong orders of the channels, and a negative. The negative
-#: needs no offset, because only the differences between channels are compared.
-REPAIRS = np.array([*np.eye(3)[[(2, 1, 0), (0, 2, 1), (1, 0, 2), (1, 2, 0), (2, 0, 1)], :], -np.eye(3)])
+WRONG_ORDERS = [2, 1, 0], [0, 2, 1], [1, 0, 2], [1, 2, 0], [2, 0, 1]  # of the channels; the first is BGR
+#: The repairs as matrices (6, 3, 3) that multiply an RGB colour: one for each wrong order, and one for a negative. The
+#: negative needs no offset, because only the differences between channels are compared.
+REPAIRS = np.array([np.eye(3)[order] for order in WRONG_ORDERS] + [-np.eye(3)])
 SURVEYED_PROMPTS = 64
 MIN_COLOUR = 6.0  # grey levels: a greyer base says nothing, since two sound models may have opposite faint tints
 MIN_VISIBLE_GAIN = 3.0  # grey levels by which a repair must move a sample's colours, for the sample to count
@@ -38,13 +41,17 @@ DOUBTFUL_P = 0.05  # a bug with a lower p-value rules out a pass, even if it is 
 def check_colours(stored: StoredSignatures, gates: Gates) -> tuple[Check, ...]:
     """Return one check that counts the samples with swapped colours, or no check if the prompts show no such bug."""
     rows = stored.results.paired_rows
+
+    # Choose the best repair, and judge it. The test needs independent pairs, so it gets one pair of each prompt.
     pair_by_prompt = {student_row["id"]: (base_row, student_row) for base_row, student_row in rows}
-    surveyed = _gains(stored, evenly(list(pair_by_prompt.values()), SURVEYED_PROMPTS))
-    repair = int(surveyed.sum(axis=0).argmax())
-    status = _status(surveyed[:, repair], gates)
+    surveyed_gains = _gains(stored, evenly(list(pair_by_prompt.values()), SURVEYED_PROMPTS))
+    best_repair = int(surveyed_gains.sum(axis=0).argmax())
+    status = _status(surveyed_gains[:, best_repair], gates)
     if status == PASSED:
         return ()
-    gains = _gains(stored, rows)[:, repair]
+
+    # Count all samples that this repair visibly helps.
+    gains = _gains(stored, rows)[:, best_repair]
     severities = np.where(gains > MIN_VISIBLE_GAIN, gains, 0)
     description = FAULTS[SWAPPED_COLOURS].description
     count = count_against_reference(SWAPPED_COLOURS, description, severities, stored.results, status, notable=True)
@@ -60,7 +67,7 @@ def _status(gains: np.ndarray, gates: Gates) -> str:
     helped, harmed = (visible > 0).sum(), (visible < 0).sum()
     if visible.sum() <= 0 or helped < MIN_ODDS * harmed:
         return PASSED
-    p = sign_flip(visible).p
+    p = sign_flip(visible).p  # a permutation test of "the repair helps and harms alike"
     if p > DOUBTFUL_P:
         return PASSED
     return FAILED if p <= gates.alpha_share * (1 - gates.level) / len(REPAIRS) else UNDECIDED
@@ -81,7 +88,8 @@ def _gains_of_repairs(base: np.ndarray, student: np.ndarray) -> np.ndarray:
     if abs(target).mean() < MIN_COLOUR:
         return np.zeros(len(REPAIRS))
     distance = abs(_palette(student) - target).mean()
-    return distance - abs(_palette(student @ REPAIRS) - target).mean(axis=(1, 2))
+    repaired = student @ REPAIRS  # (repairs, cells, 3)
+    return distance - abs(_palette(repaired) - target).mean(axis=(1, 2))
 
 
 def _colours(signature: Signature) -> np.ndarray:

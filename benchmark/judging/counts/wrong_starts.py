@@ -10,7 +10,8 @@ from ...artefacts.same_sample import Damage
 from ...artefacts.signature import Signature
 from ...samples.black import is_black
 from ..gate_files import Gates
-from .damage import DamageFindings, StoredSignatures, count_damage, damage_above_tolerance, have_same_grid
+from .damage import DamageFindings, count_damage, damage_above_tolerance, have_same_grid
+from .stored_pairs import StoredSignatures
 
 #: Resizing and an autoencoder change the detail of a first frame.
 HARMLESS_CAUSES = "blur", "noise"
@@ -25,7 +26,9 @@ def check_first_frames(stored: StoredSignatures, gates: Gates) -> DamageFindings
         base_input, student_input = stored.of_input_images(base_row, student_row)
         if student_clip and (student_input or base_clip):
             can_check_a_clip = True
-        if is_black(base_row) or _first_frame_damage(base_input or student_input, base_clip):  # the clip is excused
+        input_image = base_input or student_input  # both models got the same image, but a result may lack it
+        is_excused = is_black(base_row) or _first_frame_damage(input_image, base_clip)
+        if is_excused:
             damage_by_clip.append([])
         elif student_input:
             damage_by_clip.append(_first_frame_damage(student_input, student_clip))
