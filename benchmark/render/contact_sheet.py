@@ -50,7 +50,7 @@ def _sheet_of_clips(saved: SavedResult) -> tuple[str, str, list[Row]]:
     for item in evenly(clips, MAX_ROWS):
         try:
             frames = preview_of(path_inside(saved.home, item["file"]))
-        except UserError:
+        except UserError:  # the file was deleted or damaged after it was scored
             continue
         facts = f"{item['id']}, seed {item['seed']}, flow {float(item[flow_metric]):.2f} px a frame"
         rows.append((frames, f"{item['prompt']} ({facts})".strip()))
@@ -68,12 +68,18 @@ def _sheet_of_seeds(saved: SavedResult) -> tuple[str, str, list[Row]]:
     rows: list[Row] = []
     for prompt in evenly(_worst_prompts_first(saved, sort_metric), MAX_ROWS):
         items = saved.by_prompt[prompt["id"]]
-        files = [path_inside(saved.home, item["file"]) for item in items]
-        images = [read_through(file, lambda clip: clip.pick([len(clip) // 2])[0]) for file in files]
+        try:
+            images = [_middle_frame(path_inside(saved.home, item["file"])) for item in items]
+        except UserError:  # a file was deleted or damaged after it was scored
+            continue
         value = f", {title(sort_metric)} {float(prompt[sort_metric]):.2f}" if sort_metric else ""
         rows.append((images, f"{items[0]['prompt']} ({prompt['id']}{value})".strip()))
     order = f", from worst to best by {title(sort_metric)}" if sort_metric else ""
     return "seeds.png", f"Each row shows one prompt with all its seeds{order}", rows
+
+
+def _middle_frame(file: Path) -> np.ndarray:
+    return read_through(file, lambda clip: clip.pick([len(clip) // 2])[0])
 
 
 def _worst_prompts_first(saved: SavedResult, metric: str) -> list[Mapping[str, str]]:

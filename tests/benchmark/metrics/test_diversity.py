@@ -18,6 +18,7 @@ from pdmd.benchmark.metrics.common.arithmetic import pair_mean
 from pdmd.benchmark.metrics.common.similarity import cosines
 from pdmd.benchmark.metrics.world.factor_diversity import factor_entropies
 from pdmd.benchmark.render.formats.charts import figure
+from pdmd.benchmark.report import write_report
 from pdmd.benchmark.results import schema
 from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.samples.sample_folder import read_media
@@ -107,6 +108,15 @@ def test_the_report_has_the_means_and_the_prompts_from_least_to_most_diverse(ran
         shown = picture[132 * row : 132 * row + 128, :128][::2, ::2]
         image = media.read_video(ran / "media" / f"d{i:02}-{8 * i}.png").frames[0]
         np.testing.assert_array_equal(shown, image)
+
+
+def test_the_picture_skips_a_prompt_whose_sample_was_deleted_after_scoring(copy) -> None:
+    """--until-decided writes its reports only after the last round, and a lost sample must not cost all of them."""
+    (copy / "media" / "d00-0.png").unlink()
+    write_report(schema.load(copy / "result.json"), copy)
+    listed = [line for line in (copy / "report.md").read_text().splitlines() if line.startswith("1. ")]
+    assert len(listed) == 3 == len(media.read_video(copy / "seeds.png").frames[0]) / 132
+    assert not any("d00" in line for line in listed)
 
 
 @pytest.mark.integration
