@@ -19,8 +19,7 @@ def with_base_first(paths: Sequence[Path], name: str | Path | None = None) -> di
     """Load the results at these paths, and return them by label: first the base, then the others in their order.
 
     `name` is the label or the path of the base. By default, the base is a student's teacher. If no teacher is among the
-    results, it is the first result that is not an undistilled teacher. If the others' rounds have ended with fewer
-    seeds than the base has, the base is cut to these seeds, so that all means can be compared.
+    results, it is the first result that is not an undistilled teacher.
 
     Raises UserError if a result is named twice, or if `name` is none of the results.
     """
@@ -33,11 +32,25 @@ def with_base_first(paths: Sequence[Path], name: str | Path | None = None) -> di
     else:
         base = _find_by_name(saved, str(name))
     others = [entry for entry in saved if entry is not base]
-    # How many seeds each of the others had when --until-decided stopped it; 0 if it was not sampled in rounds of seeds
-    seeds = [entry.result.round.seeds if entry.result.round else 0 for entry in others]
-    if seeds and all(seeds) and max(seeds) < len(base.result.made.suite.seeds):
-        base = over_first_seeds(base, max(seeds))
-    return labelled([base, *others])
+    return labelled([_without_unused_seeds(base, others), *others])
+
+
+def _without_unused_seeds(base: SavedResult, others: Sequence[SavedResult]) -> SavedResult:
+    """Return the base without the seeds that none of the `others` has reached in its rounds.
+
+    For example, the base has 8 seeds, and two students have stopped after 2 and 4. A table then shows the base's means
+    over 4 seeds. This changes no verdict, because each comparison cuts the base to its own student's seeds anyway
+    (align/comparable.py).
+    """
+    seeds_reached = []
+    for entry in others:
+        last_round = entry.result.round
+        if last_round is None or not last_round.seeds:  # it got all its seeds at once, so it may need all of the base's
+            return base
+        seeds_reached.append(last_round.seeds)
+    if others and max(seeds_reached) < len(base.result.made.suite.seeds):
+        return over_first_seeds(base, max(seeds_reached))
+    return base
 
 
 def _find_by_name(saved: Sequence[SavedResult], name: str) -> SavedResult:
@@ -53,8 +66,10 @@ def _find_by_name(saved: Sequence[SavedResult], name: str) -> SavedResult:
 
 
 def why_swapped(base: SavedResult | None, student: SavedResult) -> str:
-    """Say how the records show that the sides are swapped, so that a loss would count as a gain. Returns "" if they do
-    not. An accepted baseline is always meant as a base. `base` is None if it has not been measured yet."""
+    """Return the evidence that the two sides are swapped, so that a loss would count as a gain, or "" if there is none.
+
+    An accepted baseline is always meant as the base. `base` is None if it has not been measured yet.
+    """
     if base and base.result.is_baseline:
         return ""
     if student.result.is_baseline:

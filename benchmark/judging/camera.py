@@ -36,7 +36,8 @@ GateOutcome = MeasuredGate | UnmeasuredGate
 def camera_change(aligned: Aligned, level: float) -> CameraChange | None:
     """Return how the camera's mean flow has changed, or None unless both results have measured it."""
     results = aligned.results
-    # The camera is measured together with the subjects. BACKS_UP maps their metric to the flow by the same estimator.
+    # The camera is measured together with the subjects, so their metric tells the estimator. BACKS_UP gives that
+    # estimator's flow, such as "optical_flow_dis" for "subject_motion_dis".
     flow_metric = next((flow for name, flow in BACKS_UP.items() if results.is_subject_motion(name)), None)
     base_by_prompt, student_by_prompt = statistic_by_prompt(results, CAMERA)
     ids = [prompt for prompt in base_by_prompt if prompt in student_by_prompt]
@@ -53,19 +54,12 @@ def camera_change(aligned: Aligned, level: float) -> CameraChange | None:
     matters_in_base = base_camera > max(FLOW_FLOOR, CAMERA_SHARE * base_flow)
     matters_in_student = student_camera > max(FLOW_FLOOR, CAMERA_SHARE * student_flow)
 
-    # The camera's part in the lost flow.
-    flow_loss, camera_loss = base_flow - student_flow, base_camera - student_camera
-    role = CameraRole.NONE
-    if matters_in_base and flow_loss > 0:
-        if camera_loss > flow_loss / 2:
-            role = CameraRole.MAIN_CAUSE
-        elif camera_loss / base_camera >= flow_loss / base_flow:
-            role = CameraRole.POSSIBLE_CAUSE
-
     # A camera looks still below FLOW_FLOOR, or if it has only VISIBLE_SHARE, a tenth, of the motion beside it.
     is_base_still = base_camera <= max(FLOW_FLOOR, VISIBLE_SHARE * max(base_flow, student_camera))
     interval = None
-    if is_base_still:  # the ratio to a still camera is arbitrary, so it gets no interval, and a floor for the test
+    if is_base_still:
+        # The ratio to a still camera is arbitrary, so no interval is shown. With a floor under both cameras,
+        # `differs_clearly` can still tell whether the student's camera has begun to move.
         floor = max(FLOW_FLOOR, VISIBLE_SHARE * max(base_camera, student_camera))
         cameras = RatioOfMeans(np.maximum(base_values, floor), np.maximum(student_values, floor))
     elif len(ids) >= MIN_PROMPTS:
@@ -85,8 +79,24 @@ def camera_change(aligned: Aligned, level: float) -> CameraChange | None:
         is_base_still=is_base_still,
         matters=matters_in_base or matters_in_student,
         differs=differs_clearly(cameras, level),
-        role=role,
+        role=_role(base_camera, student_camera, base_flow, student_flow) if matters_in_base else CameraRole.NONE,
     )
+
+
+def _role(base_camera: float, student_camera: float, base_flow: float, student_flow: float) -> CameraRole:
+    """Return the camera's part in the lost flow. For example, the whole flow falls from 10 to 6:
+
+    - A camera that falls from 5 to 2 has itself lost 3 of those 4 pixels a frame. It is the MAIN_CAUSE.
+    - A camera that falls from 3 to 1.5 has lost 50 %, and the whole flow only 40 %. It is a POSSIBLE_CAUSE, because the
+      rest may be its parallax.
+    """
+    flow_loss, camera_loss = base_flow - student_flow, base_camera - student_camera
+    if flow_loss > 0:
+        if camera_loss > flow_loss / 2:
+            return CameraRole.MAIN_CAUSE
+        if camera_loss / base_camera >= flow_loss / base_flow:
+            return CameraRole.POSSIBLE_CAUSE
+    return CameraRole.NONE
 
 
 def without_blame_for_camera(outcomes: Sequence[GateOutcome], camera: CameraChange | None) -> tuple[GateOutcome, ...]:
@@ -98,7 +108,7 @@ def without_blame_for_camera(outcomes: Sequence[GateOutcome], camera: CameraChan
     if camera is None or not camera.differs or camera.role is CameraRole.NONE:
         return tuple(outcomes)
     failed = {outcome.metric for outcome in outcomes if outcome.status == FAILED and outcome.losses}
-    spared = {subjects for subjects, flow in BACKS_UP.items() if {subjects, flow} <= failed}
+    spared = {subjects for subjects, flow in BACKS_UP.items() if subjects in failed and flow in failed}
     decided = []
     for outcome in outcomes:
         has_same_estimator = parse_name(outcome.metric).is_by_dis == parse_name(camera.metric).is_by_dis
@@ -111,7 +121,8 @@ def without_blame_for_camera(outcomes: Sequence[GateOutcome], camera: CameraChan
 
 def differs_clearly(ratio: Difference, level: float) -> bool:
     """Return whether two sides differ by more than CLEAR_FACTOR, and by more than chance."""
-    if ratio.n < MIN_PROMPTS or 1 / CLEAR_FACTOR < 1 - ratio.loss < CLEAR_FACTOR:
+    student_over_base = 1 - ratio.loss
+    if ratio.n < MIN_PROMPTS or 1 / CLEAR_FACTOR < student_over_base < CLEAR_FACTOR:
         return False
     interval = ratio.interval(equal_tails(level))
     return interval.low > 0 or interval.high < 0

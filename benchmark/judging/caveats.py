@@ -2,6 +2,8 @@
 
 `caveats_of` lists all kinds of gap. Each kind has a function that can be read alone, and that yields nothing if there
 is no such gap. In these functions, `judged` names the metrics whose gates were applied.
+
+`turned_off_gates` is a second entry point, because it needs the finished comparison.
 """
 
 from collections.abc import Iterator, Sequence
@@ -61,7 +63,10 @@ def _prompts_with_one_seed(results: AlignedResults) -> Iterator[Caveat]:
 
 
 def _skipped_gates(results: AlignedResults, skipped: Sequence[Gate]) -> Iterator[Caveat]:
-    """Yield caveats for the gates that were not measured. Gates with the same cause share one caveat."""
+    """Yield caveats for the gates that were not measured.
+
+    Gates whose causes read the same share one caveat, so that the user does not see that sentence twice.
+    """
     metrics_by_cause: dict[str, list[str]] = {}
     for gate in skipped:
         if cause := _why_skipped(gate, results):
@@ -71,6 +76,7 @@ def _skipped_gates(results: AlignedResults, skipped: Sequence[Gate]) -> Iterator
         if len(metrics) == 1:
             yield Caveat(f"{titles} was not judged", cause)
             continue
+        # One cause needs a plural: "the student was measured without it". `lacking` names that side.
         first = results.comparability(metrics[0])
         if first.lacking and not first.is_lost:
             cause = f"the {first.lacking} was measured without them"
@@ -114,6 +120,9 @@ def _prompts_without_base(results: AlignedResults) -> Iterator[Caveat]:
 def _prompts_without_values(aligned: Aligned, judged: Sequence[str]) -> Iterator[Caveat]:
     """Yield one caveat for the prompts that have a pair of samples, but no pair of values for some gates.
 
+    For example, of 20 prompts, the flow has no value for "dog" and the sharpness none for "dog" and "cat". The caveat
+    then says that 2 of 20 prompts were not judged on these two metrics, and gives the first cause that it finds.
+
     A metric with a `values.problem` needs no caveat, since that problem fails its gate.
     """
     results = aligned.results
@@ -152,9 +161,10 @@ def turned_off_gates(comparison: Comparison, gates: Gates) -> Iterator[Caveat]:
         advice = f'an artefact needs allow = ["{metric}"]' if metric in names_of_counts() else suggest(metric, known)
         yield Caveat(f"there is no gate on {metric} to turn off", advice)
     for secondary, main in BACKS_UP.items():  # a secondary gate goes off with its main gate
-        is_built_in = secondary in comparison.scales and not results.base.record(secondary).is_custom
+        was_compared = secondary in comparison.scales
+        is_built_in = not results.base.record(secondary).is_custom
         follows_main_gate = gates.includes_defaults and not gates.mentions(secondary)
-        if is_built_in and follows_main_gate and gates.is_off(main):
+        if was_compared and is_built_in and follows_main_gate and gates.is_off(main):
             titles.append(plain_title(secondary))
     if titles:
         claim = "the gate on {} was turned off" if len(titles) == 1 else "the gates on {} were turned off"

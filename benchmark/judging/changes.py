@@ -72,7 +72,7 @@ def change_of(values: PairedValues, level: float, outcome: Outcome | None = None
 
 def as_figure(loss: Loss, values: PairedValues) -> Figure:
     """Return a loss and its interval with the sign of student minus base. Rounding errors become 0."""
-    is_a_share = values.scale.name == Ratio.name
+    is_a_share = values.scale.name == Ratio.name  # such a loss is a share of the base already
     rounding_error = ROUNDING_SHARE * (1.0 if is_a_share else max(abs(loss.base), abs(loss.student)))
 
     def to_change(amount: float) -> float:
@@ -83,7 +83,14 @@ def as_figure(loss: Loss, values: PairedValues) -> Figure:
         low, high = sorted([to_change(interval.low), to_change(interval.high)])
         interval = replace(interval, low=low, high=high)
     return Figure(
-        loss.n, to_change(loss.loss), interval, values.stopped, loss.basis, loss.status, loss.base, loss.student
+        n=loss.n,
+        change=to_change(loss.loss),
+        interval=interval,
+        stopped=values.stopped,
+        basis=loss.basis,
+        status=loss.status,
+        base=loss.base,
+        student=loss.student,
     )
 
 

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 import numpy as np
 
-from ..metrics.common.spec import share as interval_of_shares
+from ..metrics.common.spec import share
 from ..metrics.sets.coverage import NEIGHBOURS, covered, expected_coverage
 from ..metrics.sets.jackknife import GROUPS, Estimate, pseudo_values
 from ..metrics.sets.kernel_distance import paired_kernel_distance
@@ -26,9 +26,11 @@ MAX_PAIRS = 2000
 
 def distance_to_base(results: AlignedResults) -> Estimate | None:
     """Return the distance with its 95 % interval, or None without DINOv2's embeddings or with too few pairs."""
-    base, student = content_embeddings(results)
+    base, student = content_embeddings(results)  # each by prompt, and then by seed
     pairs = []
     for number, prompt in enumerate(sorted(base)):
+        # The two sides may have different seeds, so the n-th seed is paired with the n-th, and any surplus is dropped.
+        # A prompt then weighs as much on one side as on the other.
         for base_seed, student_seed in zip(sorted(base[prompt]), sorted(student[prompt]), strict=False):
             pairs.append((number, base[prompt][base_seed], student[prompt][student_seed]))
     if len(pairs) < MIN_IMAGES:
@@ -49,7 +51,10 @@ def distance_over_prompts(prompts: np.ndarray, base: np.ndarray, student: np.nda
     if groups.max() + 1 < MIN_CONTENT_PROMPTS:
         groups = np.arange(len(prompts)) % GROUPS
     distance = paired_kernel_distance(base, student)
-    replicates = [paired_kernel_distance(base[groups != out], student[groups != out]) for out in np.unique(groups)]
+    replicates = []
+    for left_out in np.unique(groups):
+        is_kept = groups != left_out
+        replicates.append(paired_kernel_distance(base[is_kept], student[is_kept]))
     interval = t_interval(pseudo_values(distance, np.array(replicates)))
     assert interval is not None
     return Estimate(distance, interval.low, interval.high)
@@ -95,5 +100,8 @@ def coverage_of(results: AlignedResults) -> Coverage | None:
     is_covered = covered(base_vectors, student_vectors, neighbours)
     by_prompt = np.split(is_covered, np.cumsum(seeds_per_prompt)[:-1])
     shares = [float(reached.mean()) for reached in by_prompt]
-    expected = expected_coverage(seeds, seeds, neighbours) if seeds > 1 else None
-    return Coverage(float(np.mean(shares)), interval_of_shares(shares), len(base), neighbours, expected)
+    interval = share(shares)  # the confidence interval of a mean of values between 0 and 1
+    # The expected share assumes that a sample's nearest neighbours all belong to its own prompt. Each prompt is then a
+    # small experiment of its own, in which both sides draw `seeds` samples from one distribution.
+    expected = expected_coverage(references=seeds, samples=seeds, neighbours=neighbours) if seeds > 1 else None
+    return Coverage(float(np.mean(shares)), interval, len(base), neighbours, expected)

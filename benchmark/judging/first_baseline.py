@@ -3,6 +3,8 @@
 Small losses add up: if each of three accepted baselines has lost 10 % of the flow, every step has passed, and yet 27 %
 are gone. So judge.py applies the rules twice, the second time with `gates_for_first_baseline`.
 `with_checks_against_first` then merges the two comparisons.
+
+A baseline's folder holds the current baseline, and keeps the first baseline in its subfolder first/.
 """
 
 from dataclasses import replace
@@ -27,10 +29,11 @@ def with_checks_against_first(comparison: Comparison, against_first: Comparison,
     awaits_more_prompts = not (is_last or comparison.same_files)
     checks = list(comparison.checks)
     for check in against_first.checks:
-        if check in against_first.lost_parts:  # the comparison with the current baseline has named it
+        if check in against_first.lost_parts:  # `comparison` already has a check for the lost file
             continue
         decides = check.decides and _decides(check, against_first, awaits_more_prompts)
         checks.append(replace(check, decides=decides, since_first=True))
+    # Only the comparison with the current baseline lists the change of every prompt.
     changes_without_prompts = tuple(replace(change, prompts=()) for change in against_first.changes)
     first = replace(against_first, changes=changes_without_prompts)
     caveats = _caveats_on_changed_code(comparison, against_first.results)
@@ -59,15 +62,22 @@ def gates_for_first_baseline(gates: Gates, results: AlignedResults) -> Gates:
 
 
 def _decides(check: Check, against_first: Comparison, awaits_more_prompts: bool) -> bool:
-    """Return whether a check against the first baseline counts for the verdict. A failure always does, and a pass never
-    does. An undecided gate counts if its loss is significant or beyond the margin, or if it may fail in a later
-    round."""
+    """Return whether a check against the first baseline counts for the verdict.
+
+    This second comparison only looks for losses, so mere doubt should not hold a student back:
+
+        the check is             it counts
+        failed                   always
+        an undecided gate        if its loss is significant or beyond the margin, or if a later round may fail it
+        an undecided count       if a later round follows
+        anything else            never
+    """
     if check.status != UNDECIDED:
         return check.status == FAILED
     if check.outcome:  # a gate; `lost` names the metrics with a significant loss
         shows_loss = check.name in against_first.lost or check.outcome.is_beyond_margin
         return shows_loss or (awaits_more_prompts and may_fail_later(check.outcome))
-    return check.count is not None and awaits_more_prompts  # a count of faults
+    return check.count is not None and awaits_more_prompts
 
 
 def _caveats_on_changed_code(comparison: Comparison, against_first: AlignedResults) -> list[Caveat]:

@@ -8,13 +8,19 @@ Each suite has a default file in benchmark/gates/, and --gates names a user's fi
     [gate.sharpness]
     enabled = false       # no gate on this metric
 
-A file changes only what it names, unless it starts from no gates with extends = "none". `read_gates` reads such a
-file into `Gates` (gate_schema.py has its keys). The default gates depend on the suite, which is known only later. So
-the list `Gates.gates` stays empty until `extended` merges the file into the suite's default gates.
+A file changes only what it names, unless it starts from no gates with extends = "none". gate_schema.py has its keys.
 
-Optical flow is measured by one of two estimators, RAFT or DIS, so each metric of the flow has two names, such as
-optical_flow and optical_flow_dis. `for_each_estimator` gives both. A table for one name holds for both, unless each has
-its own. Even then, a narrower margin replaces a default one.
+A user's file is read before the suite is known. So there are two steps: `read_gates` turns the file into `Gates`, and
+`extended` later merges it into the suite's default gates. There are three kinds of `Gates`:
+
+    made from                     `includes_defaults`  `content`  `gates`
+    a default file                True                 empty      the suite's default gates
+    a user's file                 True                 its TOML   empty, until `extended` fills it in
+    one with extends = "none"     False                its TOML   only the file's gates
+
+A metric of the flow has two names, one for each estimator: optical_flow (RAFT) and optical_flow_dis (DIS).
+`for_each_estimator` gives both. A result has only one of them, depending on the machine. So a table for one name also
+holds for the other name, unless that has a table of its own.
 """
 
 from collections.abc import Collection, Mapping
@@ -95,9 +101,11 @@ def default_gates(suite: str) -> Gates:
         names = ", ".join(_suites_with_gates())
         raise UserError(f"no default gates for the suite {suite!r} (only for {names}); use --gates FILE")
     gates = parse_gates(DEFAULT_FILES.joinpath(f"{suite}.toml").read_bytes(), f"default ({suite}.toml)")
-    if gates.includes_defaults:  # a default file can extend another: that of "motion-i2v" extends "motion"
+    # Most default files say extends = "none". The others extend the suite before the hyphen: motion-i2v extends motion.
+    if gates.includes_defaults:
         parent = suite.partition("-")[0]
-        gates = replace(extended(replace(gates, suite=parent), parent, ()), suite=suite)
+        merged = extended(replace(gates, suite=parent), parent, measured=())
+        gates = replace(merged, suite=suite)
     return replace(gates, includes_defaults=True, content={})
 
 
@@ -150,9 +158,9 @@ class Gates:
     allow: tuple[str, ...] | None = None  # the counts of faults that always pass; see `allows`
     min_speedup: Positive | None = None  # the student must denoise this many times as fast as the base
     includes_defaults: bool = False  # True for the default gates, and for a user's file that extends them
-    forbid: tuple[str, ...] = ()  # the counts of faults that are always judged
+    forbid: tuple[str, ...] = ()  # the counts of faults that are always judged; see `allows`
     pair_limits: Mapping[str, float] = field(default_factory=dict, hash=False)  # only for --same-seed, by metric
-    has_suite_gates: bool = True  # False if the file has nothing but `pair_limits`
+    has_suite_gates: bool = True  # whether the file sets a gate, `min_speedup`, `allow` or `forbid`
     # judge.py sets these two for a round of --until-decided.
     is_early: bool = False  # the round has only some of the prompts
     is_last: bool = True  # no round with more prompts or seeds can follow
@@ -174,8 +182,7 @@ class Gates:
 
     @property
     def asked_for(self) -> list[Gate]:
-        """The gates whose metrics a result is expected to have. Few models can be measured for fidelity to the prompt,
-        so those gates are only included if the user's file names them."""
+        """All gates except the default gates on fidelity to the prompt, for which few models can be measured."""
         return [gate for gate in self.gates if gate.metric not in PROMPT_FIDELITY_METRICS or self.mentions(gate.metric)]
 
     @property
@@ -184,7 +191,7 @@ class Gates:
         return [metric for metric in self.content.get("gate", {}) if metric not in self.user_settings]
 
     def settings_for(self, metric: str) -> dict[str, Any]:
-        """Return the keys that the file sets for a gate."""
+        """Return the keys that the file sets for a metric's gate, under the name of either estimator of the flow."""
         keys: dict[str, Any] = {}
         for name in *for_each_estimator(metric), metric:  # the metric's own table comes last, and so wins
             keys |= self.user_settings.get(name, {})
@@ -197,7 +204,10 @@ class Gates:
         return any(name in self.content.get("gate", {}) for name in for_each_estimator(metric))
 
     def is_off(self, metric: str) -> bool:
-        """Return whether the file turns off a metric's gate."""
+        """Return whether the file turns off a metric's gate, under the name of either estimator of the flow.
+
+        A gate that has an enabled table under its own name stays on.
+        """
         return metric not in self.user_settings and any(name in self.turned_off for name in for_each_estimator(metric))
 
     def allows(self, count: str) -> bool:
@@ -230,83 +240,102 @@ class Gates:
 
 
 def extended(gates: Gates, suite: str, measured: Collection[str], user_metrics: Collection[str] = ()) -> Gates:
-    """Return the suite's default gates with the changes of a user's file. With extends = "none", or for a suite without
-    default gates, there are only the file's gates.
+    """Return the suite's default gates with the changes of the user's file that `gates` was read from.
 
-    `measured` names the metrics that the base has, or is going to have. `user_metrics` names the user's own metrics. If
-    one has the name of a built-in metric, it gets neither that metric's default gate nor its limit for margins.
+    With extends = "none", or for a suite without default gates, the result has only the file's gates. `measured` names
+    the metrics that the base has, or is going to have. `user_metrics` names the user's own metrics, which replace the
+    built-in metrics of the same name.
 
     Raises UserError if the file does not fit the suite, has a margin that is out of range, or adds a gate without a
     margin.
     """
-    # 1. Check the file.
     check_suite(gates, suite)
+    _check_built_in_margins(gates, user_metrics)
+    has_default_file = suite in _suites_with_gates()
+    start = default_gates(suite) if gates.extends_default and has_default_file else gates
+
+    by_metric = {gate.metric: gate for gate in start.gates}
+    if gates.includes_defaults:  # a user's metric does not inherit the gate of the built-in metric that it replaces
+        by_metric = {metric: gate for metric, gate in by_metric.items() if gate.quantity not in user_metrics}
+    for name in gates.user_settings:
+        for metric in for_each_estimator(name):
+            by_metric[metric] = _users_gate(metric, by_metric.get(metric), gates, measured)
+    by_metric = {metric: gate for metric, gate in by_metric.items() if not gates.is_off(metric)}
+    if has_default_file:
+        _narrow_both_estimators(by_metric, default_gates(suite))
+    _let_secondary_gates_follow(by_metric, gates)
+
+    # The file's `allow` replaces the default's. Its `forbid` adds to those of the default's that are not allowed now.
+    allow = start.allow if gates.allow is None else gates.allow
+    still_forbidden = [name for name in start.forbid if name not in (allow or ())]
+    forbid = tuple(dict.fromkeys([*still_forbidden, *gates.forbid]))
+    return replace(gates, gates=tuple(by_metric.values()), allow=allow, forbid=forbid)
+
+
+def _check_built_in_margins(gates: Gates, user_metrics: Collection[str]) -> None:
+    """Raise UserError if the file's margin for a built-in metric is out of range. gate_fit.py checks the others."""
     for name, table in gates.user_settings.items():
         is_built_in = spec(name) is not UNKNOWN_METRIC and parse_name(name).quantity not in user_metrics
         if is_built_in and "margin" in table:
             check_margin(gates.source, name, table["margin"], spec(name).max_margin)
 
-    # 2. Start from the default gates, and apply the file's tables. Without a default to extend, start from `gates`.
-    default = default_gates(suite) if gates.extends_default and suite in _suites_with_gates() else gates
-    by_metric = {gate.metric: gate for gate in default.gates}
-    if gates.includes_defaults:
-        by_metric = {metric: gate for metric, gate in by_metric.items() if gate.quantity not in user_metrics}
-    for name in gates.user_settings:
-        for metric in for_each_estimator(name):
-            by_metric[metric] = _users_gate(metric, by_metric.get(metric), gates, measured)
-    enabled = {metric: gate for metric, gate in by_metric.items() if not gates.is_off(metric)}
-    if suite in _suites_with_gates():
-        enabled |= _narrowed_for_both_estimators(enabled, default_gates(suite))
-
-    # 3. If the file relaxes or turns off a main gate, such as the flow's, its secondary gate follows unless named too.
-    for secondary, main in BACKS_UP.items():
-        if secondary in enabled and gates.mentions(main) and not gates.mentions(secondary):
-            if main in enabled:
-                enabled[secondary] = _no_stricter(enabled[secondary], enabled[main])
-            else:
-                del enabled[secondary]
-
-    # 4. The file's `allow` replaces the default's, whereas its `forbid` adds to the default's.
-    allow = default.allow if gates.allow is None else gates.allow
-    forbid = [name for name in default.forbid if name not in (allow or ())] + list(gates.forbid)
-    return replace(gates, gates=tuple(enabled.values()), allow=allow, forbid=tuple(dict.fromkeys(forbid)))
-
 
 def _users_gate(metric: str, default: Gate | None, gates: Gates, measured: Collection[str]) -> Gate:
-    """Return a gate that the user's file names: the `default` gate, if there is one, with the file's keys."""
+    """Return a gate that the user's file names: the `default` gate, if there is one, with the file's keys.
+
+    Such a gate is required, unless the file says optional = true. The flow is an exception, because a result has only
+    one of its two names. For a table [gate.optical_flow]:
+
+        the base has   optical_flow                            optical_flow_dis
+        either name    optional                                optional
+        neither name   required, so that the lack is reported  optional
+
+    gate_fit.py later requires the gate for the name that the base has.
+    """
     keys: dict[str, Any] = {"optional": False} | gates.settings_for(metric)
     if "margin" in keys:  # the user's margin also replaces the default's narrower margins for special cases
         keys = {"small_frames_margin": None, "relative_margin": None} | keys
     elif default is None:
         raise UserError(f"gates {gates.source}, gate.{metric}: margin is missing, and the suite has no default for it")
 
-    # A named gate is required. But a result has only one of optical_flow and optical_flow_dis, so both become optional.
-    # If the base has neither, the name that the file uses stays required, so that the lack is reported.
     names = for_each_estimator(metric)
-    stays_required = metric in gates.user_settings and not any(name in measured for name in names)
-    if len(names) > 1 and not stays_required:
+    base_has_either = any(name in measured for name in names)
+    if len(names) > 1 and (base_has_either or metric not in gates.user_settings):
         keys["optional"] = True
     return replace(default, **keys) if default else Gate(metric, **keys)
 
 
-def _narrowed_for_both_estimators(enabled: Mapping[str, Gate], default: Gates) -> dict[str, Gate]:
-    """Return the gates that have the `default` margin, each with the other estimator's margin if that is narrower.
+def _narrow_both_estimators(by_metric: dict[str, Gate], defaults: Gates) -> None:
+    """Give each gate in `by_metric` that still has its default margin the other estimator's margin, if that is less.
 
-    A copy of a default file has a table for RAFT and one for DIS. An edit that narrows one must hold on every machine.
+    For example, a user copies motion.toml and narrows optical_flow from 0.2 to 0.1, but overlooks optical_flow_dis.
+    The edit is meant for every machine, so optical_flow_dis gets 0.1 too.
     """
-    narrowed = {}
-    for usual in default.gates:
-        gate = enabled.get(usual.metric)
-        if gate and gate.margin == usual.margin:
-            margins = [enabled[name].margin for name in for_each_estimator(gate.metric) if name in enabled]
-            narrowed[gate.metric] = replace(gate, margin=min(margins))
-    return narrowed
+    for default in defaults.gates:
+        gate = by_metric.get(default.metric)
+        if gate and gate.margin == default.margin:
+            margins = [by_metric[name].margin for name in for_each_estimator(gate.metric) if name in by_metric]
+            by_metric[gate.metric] = replace(gate, margin=min(margins))
+
+
+def _let_secondary_gates_follow(by_metric: dict[str, Gate], gates: Gates) -> None:
+    """Widen or remove a secondary gate in `by_metric`, if the file widens or turns off its main gate.
+
+    For example, if the user lets the flow fall by 50 %, the subject's motion may fall by 50 % too. A secondary gate
+    that the file names stays as it is.
+    """
+    for secondary, main in BACKS_UP.items():
+        if secondary in by_metric and gates.mentions(main) and not gates.mentions(secondary):
+            if main in by_metric:
+                by_metric[secondary] = _no_stricter(by_metric[secondary], by_metric[main])
+            else:
+                del by_metric[secondary]
 
 
 def _no_stricter(secondary: Gate, main: Gate) -> Gate:
-    """Return the `secondary` gate, widened to the loss that the `main` gate allows.
+    """Return the `secondary` gate, widened to the loss that the `main` gate allows, for large and for small frames.
 
-    For example, if the user lets the flow fall by 50 %, the subject's motion may fall by 50 % too.
+    Both gates' margins are shares of the base's value, so the main gate's `relative_margin` limits them directly.
     """
 
     def widened(main_margin: float) -> float:
@@ -340,8 +369,9 @@ def check_suite(gates: Gates, suite: str) -> None:
 def required_metrics(gates: Gates) -> list[str]:
     """Return the metrics that a result must have so that these gates can be judged.
 
-    Nothing is required for optional gates, or for the gates on what the samples show (CONTENT). "dinov3_likeness" is
-    only computed in a comparison, so MISSING_REASON_FROM replaces it by "dinov3_similarity", which stores its inputs.
+    Nothing is required for optional gates, or for the gates on what the samples show (CONTENT). No result has
+    "dinov3_likeness", which a comparison computes from the embeddings of "dinov3_similarity". So its gate requires
+    that metric instead (MISSING_REASON_FROM).
     """
     names = [gate.metric for gate in gates.gates if not gate.optional and gate.metric not in CONTENT]
     return [MISSING_REASON_FROM.get(name, name) for name in names]

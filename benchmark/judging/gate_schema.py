@@ -76,7 +76,16 @@ class GatesFile:
 
 
 def _check_places(content: Mapping[str, Any], where: str) -> None:
-    """Raise UserError for a key that is in the wrong place. TOML puts a key into the nearest table above it."""
+    """Raise UserError for a key that is in the wrong place. TOML puts a key into the nearest table above it:
+
+        margin = 0.1       # a key of a gate, but above every gate
+        [gate]
+        lpips = false      # meant to turn the gate off, but not a table
+        [gate.sharpness]
+        level = 0.9        # a key of the whole file, but below a gate
+
+    The schema would only call such a key unknown or mistyped, whereas these errors say where it belongs.
+    """
     for key in fields(GateTable):
         if key.name in content:
             raise UserError(f"gates {where}: {key.name} is a key of a gate; move it below a line [gate.METRIC]")
@@ -86,7 +95,10 @@ def _check_places(content: Mapping[str, Any], where: str) -> None:
     for name, table in tables.items():
         if table is False:
             raise UserError(f"gates {where}: gate.{name} is not a table; {TO_TURN_OFF} below [gate.{name}]")
-        place, keys = (f"[gate.{name}]", list(table)) if isinstance(table, Mapping) else ("[gate]", [name])
+        if isinstance(table, Mapping):
+            place, keys = f"[gate.{name}]", list(table)
+        else:  # `name` is itself a key, directly below [gate]
+            place, keys = "[gate]", [name]
         for key in fields(GatesFile):
             if key.name in keys:
                 raise UserError(
@@ -101,7 +113,8 @@ def _check_gate(metric: str, table: GateTable, where: str, needs_margin: bool) -
         raise UserError(f"gates {where}: {metric} is not a mean over prompts, and a gate can only judge such means")
     if table.margin is None and needs_margin:
         raise UserError(f"gates {where}, gate.{metric}: margin is missing")
-    # A name that is not reserved may be that of a user's metric, so only a margin of 0 or less is sure to be wrong.
+    # A user's metric may take the name of a built-in one, unless that name is reserved. It may then have another range,
+    # so only a margin of 0 or less is sure to be wrong this early.
     is_built_in = spec(metric) is not UNKNOWN_METRIC and parse_name(metric).quantity in RESERVED_NAMES
     if table.margin is not None and (is_built_in or table.margin <= 0):
         check_margin(where, metric, table.margin, spec(metric).max_margin)
@@ -111,5 +124,6 @@ def check_margin(where: str, metric: str, margin: float, max_margin: float) -> N
     """Raise UserError unless a gate's margin lies strictly between 0 and `max_margin`."""
     allowed = Range(0, max_margin, without=(0, max_margin))
     if margin not in allowed:
-        advice = f"; {TO_TURN_OFF}" if margin == max_margin else ""  # a larger margin is probably in per cent
+        # A margin of exactly `max_margin` is meant to allow any loss. A larger one is more likely to be in per cent.
+        advice = f"; {TO_TURN_OFF}" if margin == max_margin else ""
         raise UserError(f"gates {where}, gate.{metric}: margin = {margin:g} is out of range: {allowed}{advice}")

@@ -8,8 +8,8 @@ passes. With 25 to 40 % it fails, and with 10 to 30 % it is undecided. There are
 - A secondary metric only backs up the main ones. Its undecided gate is ignored if it shows no loss, and if its
   estimate lies within the margin.
 
-A pass or a failure in any round ends the benchmark. So all rounds but the last apply the last two refinements with more
-caution, and leave more gates undecided.
+A pass or a failure in any round ends the benchmark. So before the last round, an undecided non-inferior gate stays
+undecided, and a secondary gate is not ignored if it `may_fail_later`.
 """
 
 from collections.abc import Mapping, Sequence
@@ -137,15 +137,15 @@ def may_fail_later(outcome: Outcome) -> bool:
 
 
 def is_secondary_without_loss(outcome: Outcome, paired: PairedValues) -> bool:
-    """Return whether a gate is undecided, is secondary, estimates a loss within its margin, and has an interval that
-    does not even show a loss.
+    """Return whether an undecided secondary gate gives no reason to worry.
 
-    Some metrics compare the student's samples with the base's. The base's own values then come from comparing each of
-    its samples with itself, and are perfect. Any other model loses against them, so only the estimate counts.
+    Its estimated loss must lie within the margin, and its interval must not show a loss. The interval is disregarded if
+    the base's samples were compared with themselves, because any other model loses against such perfect values.
     """
     if outcome.status != UNDECIDED or not paired.is_secondary or outcome.is_beyond_margin:
         return False
-    return outcome.bound is None or outcome.bound <= 0 or paired.base_against_itself
+    shows_a_loss = outcome.bound is not None and outcome.bound > 0  # `bound` is the end that can fail the gate
+    return not shows_a_loss or paired.base_against_itself
 
 
 def decide_speed(gates: Gates, speedup: Speedup | None) -> tuple[SpeedGate, ...]:

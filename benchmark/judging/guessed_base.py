@@ -1,5 +1,7 @@
 """Refuses a base that pdmd has guessed if it looks like the faster model, because all verdicts would be reversed.
 
+The base is "guessed" if no --base names it, so that base.py has chosen it.
+
 Most models tell their NFE or their steps once they are loaded, so a benchmark checks its models before the first
 sample. A user's function shows its speed only while it samples, so the results are checked too.
 """
@@ -58,7 +60,8 @@ class Pace:
 
 def check_guessed_base(base: Pace, others: Sequence[Pace]) -> None:
     """Raise UserError if the `base` looks faster than one of the models that would be judged against it."""
-    for other in sorted(others, key=attrgetter("nfe", "steps", "seconds"), reverse=True):  # advise the slowest
+    # The slowest model comes first, because the error suggests it as the base.
+    for other in sorted(others, key=attrgetter("nfe", "steps", "seconds"), reverse=True):
         evidence = _why_faster(base, other)
         if evidence and not other.is_undistilled:
             raise UserError(
@@ -72,8 +75,9 @@ def _why_faster(base: Pace, other: Pace) -> str:
     if base.nfe and other.nfe:
         return f"{base.nfe} NFE against {other.nfe}" if base.nfe < other.nfe else ""
     if base.steps and other.steps:
-        calls_per_step = 1 if base.guidance == other.guidance else 2  # the base alone may use CFG
-        return f"{count(base.steps, 'step')} against {other.steps}" if calls_per_step * base.steps < other.steps else ""
+        # With another guidance, the base alone may use CFG, which doubles its calls. It must be faster even then.
+        most_calls = base.steps if base.guidance == other.guidance else 2 * base.steps
+        return f"{count(base.steps, 'step')} against {other.steps}" if most_calls < other.steps else ""
     if base.seconds and other.seconds > max(CLEARLY_SLOWER * base.seconds, base.seconds + TIMING_NOISE):
         return f"{rounded(base.seconds)} s a sample against {rounded(other.seconds)}"
     return ""

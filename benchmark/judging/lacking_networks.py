@@ -1,7 +1,14 @@
 """Keeps a student from passing if a network could not be had for it or its base, until the user waives that network.
 
-A network is waived by --without, or RAFT by a --flow that chooses DIS. The option may stand in the student's benchmark
-or in the comparison. Whatever else the base lacks is waived too, since nobody has asked for it.
+Only the networks that a gate needs count. For each of them:
+
+    in the base's benchmark  in the student's  the check is
+    it was unavailable       anything          undecided
+    it was used              unavailable       undecided
+    it was not asked for     unavailable       not made, since the student's values would have had no partner
+
+The user waives a network by --without, or RAFT by a --flow that chooses DIS. The option may stand in the student's
+benchmark or in the comparison.
 """
 
 from ..features.weights import option_without
@@ -22,10 +29,12 @@ def check_networks(results: AlignedResults, gates: Gates) -> list[Check]:
         return []
     lacking_in_base = results.base.result.networks_that_are("unavailable")
     lacking_in_student = results.student.result.networks_that_are("unavailable")
-    lacking = lacking_in_base | (networks_behind(results.base).keys() & lacking_in_student)  # it needs only the base's
-    lacking &= {spec(gate.metric).network for gate in gates.gates}  # only those that a gate needs
-    lacking -= results.waived_networks | results.student.result.networks_that_are("waived")
-    names = [name for name in SOURCES if name in lacking]
+    used_for_base = set(networks_behind(results.base))
+    needed = {spec(gate.metric).network for gate in gates.gates}
+    waived = results.waived_networks | results.student.result.networks_that_are("waived")
+    unavailable = lacking_in_base | (lacking_in_student & used_for_base)
+    lacking = (unavailable & needed) - waived
+    names = [name for name in SOURCES if name in lacking]  # in a fixed order
     if not names:
         return []
 

@@ -1,8 +1,10 @@
-"""Keeps a student from passing on something that was not judged: a stale or incomplete result, a network, another
-version of a measurement, or its suite's main metric.
+"""Keeps a student from passing on something that was not judged, such as a stale result or its suite's main metric.
 
-Each rule yields an undecided check, whose evidence says what to do. The samples that a student lacks are a count
-(counts/missing_samples.py), and a gate that the user has named is required (gate_fit.py).
+Each rule is a function that can be read alone. It yields an undecided check, whose evidence says what to do. judge.py
+calls `check_not_judged`, which lists the rules, and `check_lost_parts`.
+
+Two such gaps are handled elsewhere: the samples that a student lacks (counts/missing_samples.py), and a gate that the
+user has named but that has no values (gate_fit.py).
 """
 
 import shlex
@@ -29,7 +31,7 @@ from .lacking_networks import check_networks
 from .thumbnails import BETWEEN_SEEDS, NEEDS_NETWORK, needs_network
 
 VERSIONS, LOST_FILE = "versions", "lost file"  # the names of checks
-ACCEPT = "--accept --allow-undecided --reason upgrade"
+ACCEPT = "--accept --allow-undecided --reason upgrade"  # the options that renew a baseline after an upgrade of pdmd
 
 
 def check_not_judged(results: AlignedResults, gates: Gates, outcomes: Sequence[Outcome]) -> list[Check]:
@@ -44,14 +46,6 @@ def check_not_judged(results: AlignedResults, gates: Gates, outcomes: Sequence[O
     if needs_network(results, gates, outcomes):  # only thumbnails have judged the diversity
         checks.append(NEEDS_NETWORK)
     return checks
-
-
-def _stale_results(results: AlignedResults) -> Iterator[Check]:
-    """Yield a check for each result that a later benchmark of its model has failed to replace."""
-    for side, saved in ("base", results.base), ("student", results.student):
-        if error := why_stale(saved.path):
-            advice = f"benchmark the {side} again; its last benchmark ended with: {error}"
-            yield Check(f"stale {side}", UNDECIDED, f"the {side}'s result is stale", evidence=NotJudged(advice))
 
 
 def check_lost_parts(results: AlignedResults, gates: Gates) -> Iterator[Check]:
@@ -72,27 +66,40 @@ def check_lost_parts(results: AlignedResults, gates: Gates) -> Iterator[Check]:
         yield Check(LOST_FILE, UNDECIDED, loss, evidence=LostPart(advice))
 
 
+def _stale_results(results: AlignedResults) -> Iterator[Check]:
+    """Yield a check for each result that a later benchmark of its model has failed to replace."""
+    for side, saved in ("base", results.base), ("student", results.student):
+        if error := why_stale(saved.path):
+            advice = f"benchmark the {side} again; its last benchmark ended with: {error}"
+            yield Check(f"stale {side}", UNDECIDED, f"the {side}'s result is stale", evidence=NotJudged(advice))
+
+
 def _other_versions(results: AlignedResults, gates: Gates) -> Iterator[Check]:
-    """Yield a check if a gate or the counts of artefacts need a measurement whose version differs between the sides."""
+    """Yield a check if a gate or the counts of artefacts need a measurement whose version differs between the sides.
+
+    This happens after an upgrade of pdmd, if align/ could not measure the older result again. The advice is to
+    benchmark each outdated side again, and then to accept the new result if the base is a baseline.
+    """
     needed = {STATISTICS, *(gate.metric for gate in gates.gates)}  # artefacts are counted from the STATISTICS
     names = [name for name in results.other_versions if name in needed]
     if not names or results.same_files:
         return
-    sides, steps = [], []
+    outdated, steps = [], []
     for side, saved in ("base", results.base), ("student", results.student):
-        if not all(is_current((saved.stored or saved).result, name) for name in names):
-            sides.append(f"the {side}")
+        on_disk = saved.stored or saved  # `saved` may be a copy that align/ has changed
+        if not all(is_current(on_disk.result, name) for name in names):
+            outdated.append(side)
             steps.append(f"benchmark the {side}'s own model or samples again with: {_command_to_repeat(saved)}")
-    if results.base.result.is_baseline and "the base" in sides:
+    if results.base.result.is_baseline and "base" in outdated:
         baseline = shlex.quote(str(results.base.path.parent))
         steps.append(f"accept that result with: pdmd compare {baseline} RESULT {ACCEPT}")
-    text = f"{sides[0]} has another version of {titles_of(names)}"
+    text = f"the {outdated[0]} has another version of {titles_of(names)}"
     advice = f"{results.why_not_measured_again}, so {'; then '.join(steps)}"
     yield Check(VERSIONS, UNDECIDED, text, evidence=NotJudged(advice))
 
 
 def _command_to_repeat(saved: SavedResult) -> str:
-    """Return the benchmark that made a result, or else its pattern."""
+    """Return the command that made a result. If that is not known, return a command with placeholders."""
     source = "--media FOLDER" if saved.result.made.model.is_media else "--model MODEL"
     return bench_command(saved.result) or f"pdmd bench --suite {shlex.quote(saved.result.suite)} {source}"
 
@@ -150,10 +157,11 @@ def _unjudged_main_metric(results: AlignedResults, gates: Gates, outcomes: Seque
     if not metrics or suite == DIVERSITY.name:
         return
     is_judged = any(outcome.metric in metrics and outcome.status != NOT_MEASURED for outcome in outcomes)
-    left_out = [metric for metric in metrics if results.student.record(metric).status == "waived"]
-    is_waived = any(map(gates.is_off, metrics)) or any(not spec(metric).of_flow for metric in left_out)  # DIS remains
+    is_turned_off = any(map(gates.is_off, metrics))
+    waived = [metric for metric in metrics if results.student.record(metric).status == "waived"]
+    is_waived = any(not spec(metric).of_flow for metric in waived)  # without RAFT, DIS still has to judge the flow
     has_other_version = any(metric in results.other_versions for metric in metrics)  # that has its own check
-    if is_judged or is_waived or has_other_version:
+    if is_judged or is_turned_off or is_waived or has_other_version:
         return
     title = plain_title(metrics[0])
     advice = f"measure {title} for both models, or choose a --suite that fits the samples"

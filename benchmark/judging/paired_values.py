@@ -3,11 +3,19 @@
     values = PairedValues("lpips", "higher", base=np.array([0.5, 0.7]), student=np.array([0.4, 0.4]))
     values.losses.loss  # 0.2, the mean drop; `values.losses.interval(...)` gives its confidence interval
 
-For most metrics that is all. Optical flow needs more care, because the ratio of two nearly still clips means nothing:
-very small flows are raised to a floor, and prompts that stand still in both models are left out.
+For most metrics that is all. Optical flow is compared by its ratio, which means nothing if a clip stands still. So a
+flow that is too small to see is raised to a floor, and a prompt that stands still in both models is left out. In this
+example, the least visible flow is 0.25 pixels a frame:
+
+    base  student  `losses` compares  because
+    8.0   6.0      8.0 with 6.0       both move
+    1.0   0.0      1.0 with 0.25      the floor is the least visible flow,
+    5.0   0.0      5.0 with 0.5       or a tenth of the prompt's larger flow if that is more
+    0.02  0.2      nothing            neither moves visibly
 
 A large suite with several seeds is judged "over seeds" (scales.py), which needs the value of every single clip. These
 values are a second `PairedValues`, in the field `clips`, in which each pair of clips takes the place of a prompt.
+With 100 prompts and 4 seeds, `values.base` has 100 entries, and `values.clips.base` has 400.
 """
 
 from collections.abc import Collection
@@ -46,17 +54,26 @@ class PairedValues:
     user_spec: MetricSpec | None = None  # the definition of a user's metric; None for a built-in metric
     corrections: tuple[Correction, ...] = ()  # what each rule has done to the stored values, in order
 
-    # Only for some metrics
-    base_against_itself: bool = False  # `content` has compared each of the base's samples with itself
-    contrast_gain: np.ndarray | None = None  # for sharpness: the student's contrast over the base's (n,)
-    nearly_still: frozenset[str] = frozenset()  # for motion: the prompts that at most drift slowly, in both models
-    measured_means: tuple[float, float] | None = None  # for motion: both means before one side is adjusted to the other
-    moving_visibly: frozenset[str] = frozenset()  # for flow: the prompts known to move in a model, even at a low flow
-    has_floor: bool = True  # for flow: False until align/ has applied the other corrections
+    #: For `content`: whether the base has one sample for each prompt. That sample was then compared with itself, so the
+    #: base's values are perfect, and even a good student seems to lose a little.
+    base_against_itself: bool = False
+    #: For sharpness: the student's contrast over the base's (n,). More contrast alone raises the sharpness.
+    contrast_gain: np.ndarray | None = None
 
-    # Only for an interval over seeds
-    clips: PairedValues | None = None
-    halves: Halves | None = None  # set in those `clips`: the prompt and the seed of each pair
+    # For the metrics of motion. align/ sets these fields.
+    #: The prompts in which both models only drift, too slowly for anybody to see. They are no loss and no gain.
+    nearly_still: frozenset[str] = frozenset()
+    #: The prompts that move visibly in either model even if their flow is low, as when only a small object moves.
+    moving_visibly: frozenset[str] = frozenset()
+    #: Both models' means before the corrections that depend on the other model, such as equal noise. Only for reports.
+    measured_means: tuple[float, float] | None = None
+    #: Whether `losses` raises the flow to its floor. This is only False while align/ applies its corrections one by
+    #: one, the floor last, to record how far each of them moves the loss.
+    has_floor: bool = True
+
+    # For an interval over seeds
+    clips: PairedValues | None = None  # the values of the single clips
+    halves: Halves | None = None  # only set in those `clips`: the prompt and the seed of each pair of clips
 
     @property
     def judged(self) -> PairedValues:
@@ -70,7 +87,7 @@ class PairedValues:
 
     @property
     def is_secondary(self) -> bool:
-        """Whether the metric is a side check, and not the main subject of the benchmark's suite."""
+        """Whether the metric's gate is a secondary gate, which only backs up the main ones."""
         return (self.user_spec or gate_spec(self.metric)).secondary
 
     @property
@@ -98,32 +115,45 @@ class PairedValues:
     def scale(self) -> type[Difference]:
         """The class that compares these values, such as `Difference` or `Ratio`."""
         scale = scale_of(self.metric, self.base, self.student, self.scale_name)
-        if scale is Share and self.halves:  # Share can only give an interval over prompts
+        if scale is Share and self.halves:  # Share has no interval over seeds
             return MeanShare
-        return RisingRatio if issubclass(scale, Ratio) and self.direction == "lower" else scale
+        if issubclass(scale, Ratio) and self.direction == "lower":
+            return RisingRatio
+        return scale
 
     @cached_property
     def losses(self) -> Difference:
-        """The scale, filled with both models' values, from which callers read the student's `loss` and its interval."""
-        student = np.where(self._is_among(self.nearly_still), self.base, self.student)  # slow drift is no loss or gain
+        """The `scale`, filled with both models' values. It has the student's `loss` and its `interval`."""
+        # In a prompt that is nearly still, the student gets the base's value, and so neither loses nor gains.
+        student = np.where(self._is_among(self.nearly_still), self.base, self.student)
         if self.is_flow:
+            base, student = self._with_floor(self.base, student)
             counted = self.is_visible if self.base_moves else None  # if the base never moves, all prompts count
-            return self.scale(*self._with_floor(self.base, student), counted, self.halves)
-        if self.direction == "higher":
-            return self.scale(self.base, student, halves=self.halves)
-        return self.scale(student, self.base, halves=self.halves)  # swapped, so that a rise is a loss
+            return self.scale(base, student, counted, self.halves)
+        # A scale counts a drop from `first` to `second` as a loss. If lower values are better, a rise is the loss.
+        first, second = (self.base, student) if self.direction == "higher" else (student, self.base)
+        return self.scale(first, second, halves=self.halves)
 
     # Only for optical flow
 
-    def _with_floor(self, base: np.ndarray, student: np.ndarray) -> tuple[np.ndarray, np.ndarray]:
-        """Return both flows, raised to the least visible flow, or to VISIBLE_SHARE of the larger flow if that is more.
+    @cached_property
+    def _least_visible_flow(self) -> np.ndarray:
+        """The flow above which each prompt counts as moving (n,), in pixels a frame.
 
-        A fall from 5 to 0.0001 pixels a frame then counts as a fall from 5 to 0.5, and not as a huge, arbitrary ratio.
+        A clip looks still beside clips that move much faster. So the limit is VISIBLE_SHARE of the base's mean flow,
+        but between FLOW_FLOOR (0.01) and MAX_SLOW_DRIFT (0.25). With a mean flow of 2, for example, it is 0.2. The
+        prompts in `moving_visibly` are known to move, so their limit is only FLOW_FLOOR.
         """
+        mean = self.base.mean() if len(self.base) else 0.0
+        usual_limit = np.clip(VISIBLE_SHARE * mean, FLOW_FLOOR, MAX_SLOW_DRIFT)
+        return np.where(self._is_among(self.moving_visibly), FLOW_FLOOR, usual_limit)
+
+    def _with_floor(self, base: np.ndarray, student: np.ndarray) -> tuple[np.ndarray, np.ndarray]:
+        """Return both flows (n,), raised to each prompt's floor. The table at the top of this file has examples."""
         if not self.has_floor:
             return base, student
         floor = np.maximum(self._least_visible_flow, VISIBLE_SHARE * np.maximum(base, student))
-        if self.halves:  # a clip also looks still beside its prompt's other clips
+        if self.halves:  # a single clip also looks still beside the base's clips of the same prompt
             floor = np.maximum(floor, VISIBLE_SHARE * self.halves.prompt_means(base))
         return np.maximum(base, floor), np.maximum(student, floor)
 
@@ -131,10 +161,10 @@ class PairedValues:
     def is_visible(self) -> np.ndarray:
         """Which prompts move visibly in at least one model, bool (n,).
 
-        A prompt with several seeds moves if any of its clips does. All its clips then count, so that it has the same
-        weight as any other prompt.
+        In `clips`, all clips of a prompt count if any of them moves, so that every prompt keeps the same weight.
         """
-        moves = (np.maximum(self.base, self.student) > self._least_visible_flow) & ~self._is_among(self.nearly_still)
+        moves = np.maximum(self.base, self.student) > self._least_visible_flow
+        moves &= ~self._is_among(self.nearly_still)
         return (self.halves.prompt_means(moves) > 0) if self.halves else moves
 
     @property
@@ -150,18 +180,6 @@ class PairedValues:
         still_in_student, still_in_base = self.student <= FLOW_FLOOR, self.base <= FLOW_FLOOR
         return int(still_in_student[self.is_visible].sum() - still_in_base[self.is_visible].sum())
 
-    @cached_property
-    def _least_visible_flow(self) -> np.ndarray:
-        """The flow above which each prompt counts as moving (n,), in pixels a frame.
-
-        A clip looks still beside clips that move much faster. So the limit is VISIBLE_SHARE of the base's mean flow,
-        but between FLOW_FLOOR (0.01) and MAX_SLOW_DRIFT (0.25). With a mean flow of 2, for example, it is 0.2. The
-        prompts in `moving_visibly` are known to move, so their limit is only FLOW_FLOOR.
-        """
-        mean = self.base.mean() if len(self.base) else 0.0
-        usual_limit = np.clip(VISIBLE_SHARE * mean, FLOW_FLOOR, MAX_SLOW_DRIFT)
-        return np.where(self._is_among(self.moving_visibly), FLOW_FLOOR, usual_limit)
-
     def _is_among(self, ids: frozenset[str]) -> np.ndarray:
-        """Return which prompts have one of these ids, bool (n,)."""
+        """Return which prompts have one of these ids, bool (n,). Values without `ids` match none."""
         return np.array([key in ids for key in self.ids]) if self.ids else np.zeros(len(self.base), bool)

@@ -3,6 +3,9 @@
 It gives advice such as "about 80 prompts would decide", and decides nothing itself. The usual gate, "not-worse", fails
 if the interval's lower end is above the margin, and passes if its upper end is below it. So each answer here takes the
 standard error behind one of these ends, and applies the textbook formula for a one-sided z-test.
+
+For example, a loss of 0.10 has the interval 0.03 to 0.15. If the lower end lies z = 2.33 standard errors below the loss
+(a tail of 1 %), its standard error is 0.07 / 2.33 = 0.03.
 """
 
 import math
@@ -23,7 +26,7 @@ ADVISED_POWER = 0.95
 
 
 def with_sensitivity(outcome: MeasuredGate, paired: PairedValues, tails: tuple[float, float]) -> MeasuredGate:
-    """Return the outcome with the numbers about its worst loss, which `Outcome` explains, if that has an interval.
+    """Return the outcome with the power analysis of its worst loss, or unchanged if that loss has no interval.
 
     `tails` are the chances that the true loss lies below and above the interval.
     """
@@ -39,14 +42,17 @@ def with_sensitivity(outcome: MeasuredGate, paired: PairedValues, tails: tuple[f
     upper_error = max(ROUNDING, abs(_on_normal_scale(interval.high, paired) - loss) / upper_z)
 
     if outcome.require == NON_INFERIOR:  # the upper end decides
+        # The p-value of "the loss exceeds the margin", and the chance that a model without any loss passes.
         p = float(normal_cdf((loss - margin) / upper_error))
         unchanged = float(normal_cdf(margin / upper_error - upper_z))
         return replace(outcome, bound=interval.high, level=1 - upper_tail, adjusted=p, unchanged=unchanged)
 
-    # The upper tail is the whole error rate. For the lower tail, that rate has been split among all losses that can
-    # fail the comparison. So the ratio of the tails is Bonferroni's factor.
+    # The p-value of "the loss is within the margin", adjusted for the number of gates. The upper tail is the whole
+    # error rate, and the lower tail is this loss's part of it. So the ratio of the tails is Bonferroni's factor.
     adjusted = min(1.0, float(normal_cdf((margin - loss) / lower_error)) * upper_tail / lower_tail)
+    # The chance that a true loss of twice the margin fails the gate. That loss lies one margin beyond the limit.
     power = float(normal_cdf(margin / lower_error - lower_z))
+    # The smallest true loss that fails the gate with the chance POWER.
     detectable = margin + lower_error * (float(normal_quantile(POWER)) + lower_z)
     if paired.scale.name == Ratio.name:  # back from the logarithm
         detectable = (Ratio if paired.direction == "higher" else RisingRatio).as_loss(detectable)
@@ -74,8 +80,9 @@ def _on_normal_scale(loss: float, paired: PairedValues) -> float:
     """
     if paired.scale.name != Ratio.name:
         return loss
-    sign = -1 if paired.direction == "higher" else 1
-    return sign * math.log(max(1 + sign * loss, 1 / MAX_GAIN))
+    if paired.direction == "higher":
+        return -math.log(max(1 - loss, 1 / MAX_GAIN))  # the floor keeps a total loss finite
+    return math.log(max(1 + loss, 1 / MAX_GAIN))
 
 
 def _prompts_needed(paired: PairedValues, distance: float, margin: float, standard_error: float, z: float) -> int:

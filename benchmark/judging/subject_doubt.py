@@ -22,7 +22,8 @@ from .evidence import Outcome
 from .paired_values import VISIBLE_SHARE
 from .scales import SmallRatio
 
-#: Smaller subjects only explain a loss if this share of the motion is kept. A subject of half the width keeps 1/4.
+#: Smaller subjects can only explain a loss if at least this share of the motion is kept, as by a subject of half the
+#: width and height. A greater loss is believed, and gets no caveat.
 LEAST_SHARE_BY_SIZE = 0.25
 
 UNSURE = "the figure for its subjects' motion is unsure"
@@ -41,7 +42,7 @@ def doubt_about_subjects(aligned: Aligned, camera: CameraChange | None, level: f
 
     base_area, student_area = column_by_prompt(subjects, aligned.results, AREA)
     is_known = np.isfinite(base_area) & np.isfinite(student_area)
-    floor = VISIBLE_SHARE * np.fmax(base_area, student_area)  # as for the metric itself
+    floor = VISIBLE_SHARE * np.fmax(base_area, student_area)  # so that a vanished subject has a finite ratio
     areas = SmallRatio(np.maximum(base_area, floor)[is_known], np.maximum(student_area, floor)[is_known])
     if not differs_clearly(areas, level):
         return None
@@ -49,6 +50,7 @@ def doubt_about_subjects(aligned: Aligned, camera: CameraChange | None, level: f
     motion_kept, area_kept = 1 - subjects.losses.loss, 1 - areas.loss
     if area_kept < 1 and motion_kept >= LEAST_SHARE_BY_SIZE:
         return SubjectDoubt(subjects.metric, SMALLER.format(percent=100 * (1 - area_kept)))
+    # Larger subjects can hide a loss of speed, unless the motion has grown clearly more than the area.
     is_clearly_faster = motion_kept / area_kept > CLEAR_FACTOR
     if area_kept > 1 and not is_clearly_faster:
         return SubjectDoubt(subjects.metric, LARGER.format(percent=100 * (area_kept - 1)))

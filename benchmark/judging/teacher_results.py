@@ -16,18 +16,16 @@ from ..results.schema import Result, is_teacher, maker_of
 def teacher_among(models: Sequence[SavedResult]) -> SavedResult | None:
     """Return the result of a student's teacher, or None if there is none among the `models`.
 
-    A student records its teacher, and how many network calls that teacher takes for a sample. A result of that teacher
-    with the same number of calls is always accepted.
-
-    With another number of calls, the teacher may be meant as a fast model that competes with the student. Such a result
-    is only accepted if the student is the first of the `models`, which would otherwise make the student the base.
+    For example, a student records that its teacher takes 50 network calls. A result of that teacher with 50 calls is
+    always accepted. A result with 8 calls may be meant as a fast rival of the student. So it is only accepted if the
+    student is the first of the `models`, and would otherwise become the base itself.
     """
     for student in models:
         if not student.result.made.model.is_student:
             continue
         recorded = student.result.made.teacher
         teachers = [entry for entry in models if _may_be_teacher(entry.result, recorded)]
-        # A teacher with the LoRA that was added to the student comes first.
+        # If a LoRA, such as a style, was added to the student, prefer a teacher that got the same. False sorts first.
         added = _added_lora(student.result)
         teachers.sort(key=lambda teacher: _added_lora(teacher.result) != added)
         for teacher in teachers:
@@ -46,18 +44,23 @@ def is_teacher_of(teacher: Result, student: Result) -> bool:
 
     A teacher that was sampled with as few network calls as the student is its rival, and does not count.
     """
-    slow, fast = maker_of(teacher), maker_of(student)  # each result's record of the model that made its samples
-    if slow.get("kind") != "teacher" or slow.get("untrained"):
+    teacher_model, student_model = maker_of(teacher), maker_of(student)  # the records of what made the samples
+    if teacher_model.get("kind") != "teacher" or teacher_model.get("untrained"):
         return False
     knows_both_nfe = bool(nfe_of(teacher) and nfe_of(student))
     if knows_both_nfe and nfe_of(teacher) <= nfe_of(student):
         return False
     if recorded := student.made.teacher:
         return _has_recorded_weights(teacher, recorded)
-    if not slow.get("sha256") or slow["sha256"] != fast.get("sha256"):
+
+    if not teacher_model.get("sha256") or teacher_model["sha256"] != student_model.get("sha256"):
         return False
-    has_other_lora = _lora_checksums(fast) != _lora_checksums(slow) or _added_lora(student) != _added_lora(teacher)
-    return bool(fast.get("untrained")) or (has_other_lora and knows_both_nfe)
+    if student_model.get("untrained"):
+        return True
+    has_other_merged_lora = _lora_checksums(student_model) != _lora_checksums(teacher_model)
+    has_other_added_lora = _added_lora(student) != _added_lora(teacher)
+    # Another LoRA may be just a style. Only fewer network calls, which were checked above, make it a few-step LoRA.
+    return (has_other_merged_lora or has_other_added_lora) and knows_both_nfe
 
 
 def _may_be_teacher(result: Result, recorded: Mapping[str, Any] | None) -> bool:

@@ -28,10 +28,13 @@ ADVICE = (
 )
 BETWEEN_SEEDS = "diversity between seeds"  # the name of the check
 NEEDS_NETWORK = Check(BETWEEN_SEEDS, UNDECIDED, "thumbnails cannot rule out a collapse", evidence=NotJudged(ADVICE))
-#: A sample nearly equals its partner if their distance is at most NEAR_SHARE of the distance from the partner to its
-#: nearest other seed. So it does if their signatures differ nowhere by more than ROUNDING_LEVELS, of 255.
-NEAR_SHARE, ROUNDING_LEVELS = 0.2, 2
-MAX_UNLIKE_SHARE = 0.05  # of the pairs, since a good engine draws another scene now and then
+#: A sample nearly equals its partner if their distance is at most this share of the distance from the partner to its
+#: nearest other seed.
+NEAR_SHARE = 0.2
+#: It also does if their signatures differ nowhere by more than this many grey levels, of 255.
+ROUNDING_LEVELS = 2
+#: The share of the pairs that may be unlike, since a good conversion to another engine gets another scene now and then.
+MAX_UNLIKE_SHARE = 0.05
 
 
 def needs_network(results: AlignedResults, gates: Gates, outcomes: Sequence[Outcome]) -> bool:
@@ -77,15 +80,18 @@ def _repeats_the_base(results: AlignedResults) -> bool:
 
 
 def _count_unlike_pairs(in_base: Sequence[Signature | None], in_student: Sequence[Signature | None]) -> int:
-    """Return how many pairs of one prompt are not shown to be nearly equal.
+    """Return how many pairs of one prompt are not shown to be nearly equal. Both lists have a signature for each seed.
 
     "Nearly" is measured against the distance between the base's seeds, which may differ in only a small thing.
     """
-    colours = [signature.cells[..., TONE].astype(np.float32) for signature in (*in_base, *in_student) if signature]
-    lacks_a_signature = len(colours) < 2 * len(in_base)
-    if lacks_a_signature or len({cells.shape for cells in colours}) > 1:
+    base_colours = [signature.cells[..., TONE] for signature in in_base if signature]  # luma and chroma
+    student_colours = [signature.cells[..., TONE] for signature in in_student if signature]
+    all_colours = base_colours + student_colours
+    lacks_a_signature = len(all_colours) < len(in_base) + len(in_student)
+    if lacks_a_signature or len({colours.shape for colours in all_colours}) > 1:  # nothing can be shown
         return len(in_base)
-    base, student = np.stack(colours).reshape(2, len(in_base), -1)  # each (seeds, all values of a sample)
+    base = np.array([colours.ravel() for colours in base_colours], np.float32)  # (seeds, all values of a sample)
+    student = np.array([colours.ravel() for colours in student_colours], np.float32)
     count = 0
     for index, difference in enumerate(student - base):
         to_other_seeds = np.linalg.norm(np.delete(base, index, axis=0) - base[index], axis=1)

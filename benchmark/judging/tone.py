@@ -15,7 +15,8 @@ from .scales import Ratio
 
 #: The column of items.csv behind each aspect of tone. All are in grey levels.
 TONE_COLUMNS = {"contrast": CONTRAST, "colour": "colour", "brightness": "grey_mean"}
-#: Less than this many grey levels can hardly be seen, such as the colour of a grey picture.
+#: Less than this many grey levels can hardly be seen, so smaller values are raised to this floor. Otherwise a colour
+#: that goes from 0.1 to 0.3, in pictures that look grey on both sides, would be reported as "+200 %".
 MIN_VISIBLE_LEVELS = 4.0
 
 
@@ -27,8 +28,12 @@ def tone_of(results: AlignedResults, level: float) -> tuple[ToneChange, ...]:
         ids = [key for key in base_means if key in student_means]
         base = np.maximum([base_means[key] for key in ids], MIN_VISIBLE_LEVELS)
         student = np.maximum([student_means[key] for key in ids], MIN_VISIBLE_LEVELS)
-        if ids and max(base.max(), student.max()) > MIN_VISIBLE_LEVELS:
-            values = PairedValues(name, "higher", base, student, scale_name=Ratio.name)
-            (loss,) = losses_of(values, equal_tails(level))
-            tone.append(ToneChange(**vars(as_figure(loss, values)), aspect=name))
+        if not ids or max(base.max(), student.max()) <= MIN_VISIBLE_LEVELS:
+            continue
+        # The gates' code computes the ratio and its interval, but as a loss, and so it needs a direction. Tone has no
+        # better direction. With "higher", `as_figure` turns that loss back into student / base - 1.
+        values = PairedValues(name, "higher", base, student, scale_name=Ratio.name)
+        (loss,) = losses_of(values, equal_tails(level))
+        figure = as_figure(loss, values)
+        tone.append(ToneChange(**vars(figure), aspect=name))
     return tuple(tone)

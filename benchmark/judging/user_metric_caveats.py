@@ -54,26 +54,33 @@ def is_edited(results: AlignedResults, metric: str) -> bool:
 
 
 def _changed_definition(results: AlignedResults, metric: str, is_judged: bool) -> Caveat | None:
-    """Return a caveat if the two results record different code, versions or scales for a metric, or record none."""
+    """Return a caveat if the two results record different code, versions or scales for a metric.
+
+    A record is `defined_by` an "option" if it comes from --metric, and by a "script" if Python code has added it.
+    """
     name, base, student = title(metric), results.base.record(metric), results.student.record(metric)
     if not (base.version and student.version):
-        version = base.version or student.version
-        if student.is_custom and version not in ("", "1"):  # a metric that is still at version 1 has never changed
-            return Caveat(f"{name} may have changed", "only one result records its version; measure both again")
-        if not version and is_judged and student.is_custom and spec(metric) is UNKNOWN_METRIC:
-            return Caveat(
-                f"{name} was judged by its difference", "neither result records its scale; measure both again"
-            )
-        return None
+        return _unrecorded_definition(results, metric, is_judged) if student.is_custom else None
 
     if student.defined_by == "option" and base.code and student.code:
-        if results.comparability(metric).cause is Cause.OTHER_CODE:  # which has already failed a gate on the metric
+        if results.comparability(metric).cause is Cause.OTHER_CODE:  # code that the metric uses, or its version
             other_code = Caveat(f"the base has other code for {name}", "measure both with the same --metric")
-            return None if is_judged else other_code
-        if base.code.difference(student.code, include_unreached=True):
+            return None if is_judged else other_code  # a gate on the metric has failed, and says so itself
+        if base.code.difference(student.code, include_unreached=True):  # only code that it seems not to use
             return Caveat(f"the base may have other code for {name}", STATE_A_VERSION)
     if student.defined_by == "script" and base.version != student.version:
         return Caveat(f"{name} has changed from version {base.version} to {student.version}", "measure both again")
     if base.scale != student.scale:
         return Caveat(f"{name} was judged by its {student.scale}", f"the base records the scale {base.scale}")
+    return None
+
+
+def _unrecorded_definition(results: AlignedResults, metric: str, is_judged: bool) -> Caveat | None:
+    """Return a caveat on a user's metric for which a result from an older pdmd records no version, and so no scale."""
+    name = title(metric)
+    version = results.base.record(metric).version or results.student.record(metric).version
+    if version not in ("", "1"):  # a metric that is still at version 1 has never changed
+        return Caveat(f"{name} may have changed", "only one result records its version; measure both again")
+    if not version and is_judged and spec(metric) is UNKNOWN_METRIC:  # no script defines the metric now either
+        return Caveat(f"{name} was judged by its difference", "neither result records its scale; measure both again")
     return None
