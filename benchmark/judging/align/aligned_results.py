@@ -1,14 +1,16 @@
 """Two saved results, a base and a student, with their samples paired. Says which samples can be compared.
 
-Every rule asks `AlignedResults` for its samples, so that all rules leave out the same ones. The choice has three steps.
-For example, the base has the seeds 0 to 3 of a prompt, and the student has 0 to 2, of which 2 is unreadable:
+Every rule asks `AlignedResults` for its samples, so that all rules leave out the same ones. They are narrowed down in
+three steps. For example, the base has the seeds 0 to 3 of a prompt, and the student has 0 to 2, of which 2 is
+unreadable:
 
-    rows      every line of each side's items.csv                        base 0 1 2 3, student 0 1 2
-    readable  without the samples that either side lacks or cannot read  base 0 1, student 0 1
-    samples   also without the prompts whose two sides differ in size    the same, each with its partner
+    property  what it has                                                     the base's seeds  the student's seeds
+    rows      every line of each side's items.csv                             0 1 2 3           0 1 2
+    readable  the rows whose sample both sides have, and can read             0 1               0 1
+    samples   those, if the two sides agree in format, each with its partner  0 1               0 1
 
-The built-in metrics skip a few of these `samples` too: the `skipped_pairs`, which have a black image or a ruined base.
-The other properties each answer one question about the two results, and can be read alone. None opens a sample.
+Each of the three is a tuple (base, student). The built-in metrics also skip the `skipped_pairs` among the `samples`.
+The later sections of the class each answer one kind of question, and can be read alone. Nothing here opens a sample.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -64,12 +66,26 @@ class AlignedResults:
     # Which samples are compared
 
     @cached_property
+    def rows(self) -> tuple[dict[Key, ItemRow], dict[Key, ItemRow]]:
+        """All rows of the base and of the student, by key: (prompt id, seed)."""
+        base_rows, student_rows = self.base.built_in_rows, self.student.built_in_rows
+        return {key_of(row): row for row in base_rows}, {key_of(row): row for row in student_rows}
+
+    @cached_property
+    def readable(self) -> tuple[Mapping[str, list[ItemRow]], Mapping[str, list[ItemRow]]]:
+        """The rows of the base and of the student, by prompt id, for the samples that can be read on both sides."""
+        base, student = self.in_both(_readable(self.rows[0]), _readable(self.rows[1]))
+        return grouped(base.values(), itemgetter("id")), grouped(student.values(), itemgetter("id"))
+
+    @cached_property
     def samples(self) -> tuple[Samples, Samples]:
-        """The samples of the base and of the student that can be compared, each with its partner. They are readable on
-        both sides, and have the same size and frame rate."""
+        """The `readable` samples of the base and of the student, in the prompts whose two sides have the same size and
+        frame rate. A `Samples` has one side's `rows`, and for each row the other side's, in `partners`."""
         base, student = self.readable
         ids = [prompt for prompt in base if prompt in student and prompt not in self.format_mismatches]
-        return _with_partners(ids, base, student), _with_partners(ids, student, base)
+        base_samples = _with_partners(ids, base, other_side=student)
+        student_samples = _with_partners(ids, student, other_side=base)
+        return base_samples, student_samples
 
     @property
     def base_samples(self) -> Samples:
@@ -84,40 +100,18 @@ class AlignedResults:
         """The base's row and the student's row, for each of the `student_samples`."""
         return list(zip(self.student_samples.partners, self.student_samples.rows, strict=True))
 
-    @contextmanager
-    def signature_readers(self) -> Iterator[tuple[ReadSignature, ReadSignature]]:
-        """Open both sides' stored signatures. Raises UserError if a file is damaged."""
-        base_file, student_file = (saved.path.with_name(signatures.FILE) for saved in (self.base, self.student))
-        with (
-            signatures.reader(base_file, Signature.from_bytes) as read_base,
-            signatures.reader(student_file, Signature.from_bytes) as read_student,
-        ):
-            yield read_base, read_student
-
-    @cached_property
-    def readable(self) -> tuple[Mapping[str, list[ItemRow]], Mapping[str, list[ItemRow]]]:
-        """The rows of the base and of the student, by prompt id, for the samples that can be read on both sides."""
-        base, student = self.in_both(_readable(self.rows[0]), _readable(self.rows[1]))
-        return grouped(base.values(), itemgetter("id")), grouped(student.values(), itemgetter("id"))
-
-    @cached_property
-    def rows(self) -> tuple[dict[Key, ItemRow], dict[Key, ItemRow]]:
-        """All rows of the base and of the student, by key."""
-        base_rows, student_rows = self.base.built_in_rows, self.student.built_in_rows
-        return {key_of(row): row for row in base_rows}, {key_of(row): row for row in student_rows}
-
     def in_both[T](self, base: Mapping[Key, T], student: Mapping[Key, T]) -> tuple[dict[Key, T], dict[Key, T]]:
-        """Return both mappings without the samples that only one of them has, except in `prompts_with_other_seeds`."""
-        keys = {(prompt, seed) for prompt, seed in (*base, *student) if prompt in self.prompts_with_other_seeds}
-        keys |= base.keys() & student.keys()
+        """Return both mappings with only the keys that they share: of the seeds 0 1 2 and 1 2 3, both keep 1 and 2.
+
+        The `prompts_with_other_seeds` have no seed in common, so they keep all their keys.
+        """
+        keys = base.keys() & student.keys()
+        keys |= {(prompt, seed) for prompt, seed in (*base, *student) if prompt in self.prompts_with_other_seeds}
         return {key: base[key] for key in base if key in keys}, {key: student[key] for key in student if key in keys}
 
     @cached_property
     def prompts_with_other_seeds(self) -> frozenset[str]:
-        """The ids of the prompts that the two models sampled with different seeds on purpose (--other-noise).
-
-        All samples of these prompts are compared. Of any other prompt, only the seeds that both results have are.
-        """
+        """The ids of the prompts that the two models sampled with different seeds on purpose (--other-noise)."""
         return frozenset(without_common_seed(self.base.samples, self.student.samples))
 
     # Whether confidence intervals are over seeds. Usually they are over prompts, and show how a loss would vary with
@@ -141,8 +135,9 @@ class AlignedResults:
     @cached_property
     def has_halves(self) -> bool:
         """Whether each prompt's seeds can be split into two halves: there are several, and hardly any is absent."""
-        pairs = sum(map(len, self.shared_seeds.values()))
-        return self.seed_count > 1 and pairs >= (1 - MAX_ABSENT_SHARE) * self.seed_count * len(self.shared_seeds)
+        pair_count = sum(map(len, self.shared_seeds.values()))
+        fewest_pairs = (1 - MAX_ABSENT_SHARE) * self.seed_count * len(self.shared_seeds)
+        return self.seed_count > 1 and pair_count >= fewest_pairs
 
     @property
     def is_whole_large_suite(self) -> bool:
@@ -154,7 +149,7 @@ class AlignedResults:
     def is_over_seeds(self) -> bool:
         return self.is_whole_large_suite and self.has_halves
 
-    # Which samples are left out, and why
+    # Which prompts are left out for their size or frame rate
 
     @cached_property
     def format_mismatches(self) -> Mapping[str, str]:
@@ -175,20 +170,26 @@ class AlignedResults:
         formats = formats_of(self.base), formats_of(self.student)
         return how_to_match(format_pairs(self.pairs, formats), (self.base.home, self.student.home))
 
+    # Which pairs the built-in metrics skip. A safety checker leaves black images, which say nothing about a model. A
+    # prompt can only do without them if MIN_REMAINING other images are left, since diversity needs that many:
+    #
+    #     a black image, with enough other images      its pair is skipped (`black_pairs`)
+    #     too few other images, in the base            the whole prompt is useless (`averaged_with_black`)
+    #     too few other images, only in the student    nothing is skipped, since that is a real loss
+    #     the base's sample is noise or blank          its pair is skipped (`ruined_in_base`)
+
     @cached_property
     def skipped_pairs(self) -> frozenset[Key]:
-        """The keys of the readable pairs that the built-in metrics skip."""
         return self.black_pairs.union(self.ruined_in_base)
 
     @cached_property
     def black_pairs(self) -> frozenset[Key]:
-        """The keys of the pairs that are skipped because a safety checker has left either image black.
-
-        Diversity needs MIN_REMAINING images of a prompt. If fewer would remain, the prompt keeps all its pairs.
-        """
+        """The keys of the pairs that are skipped because either image is black."""
+        # A result's `black_images` are only those that it can do without, when it is looked at alone.
         black = {key_of(row) for row in (*self.base.black_images, *self.student.black_images)}
-        for side in self.readable:
-            for rows in side.values():
+        # Both sides' black images together may still leave a prompt too few pairs. It then keeps them all.
+        for rows_by_prompt in self.readable:
+            for rows in rows_by_prompt.values():
                 keys = set(map(key_of, rows))
                 if len(keys - black) < MIN_REMAINING:
                     black -= keys
@@ -214,11 +215,7 @@ class AlignedResults:
 
     @cached_property
     def averaged_with_black(self) -> frozenset[str]:
-        """The prompts in which black images have distorted the base's stored values.
-
-        The metrics have skipped a result's `black_images`. But a prompt with too few other images was measured with
-        its black ones. That makes it useless in the base, whereas in the student it is a real loss.
-        """
+        """The prompts that the base had to measure with their black images, which has distorted its stored values."""
         with_black_images = {row["id"] for row in self.base.items if is_black_image(row)}
         measured_without_them = {row["id"] for row in self.base.black_images}
         return frozenset(with_black_images - measured_without_them)
@@ -231,13 +228,25 @@ class AlignedResults:
     def note_on_skipped_pairs(self) -> str:
         """A line that says which pairs are left out for black images or for the base's ruined samples."""
         reasons = []
-        if self.averaged_with_black or self.black_pairs:
-            reasons.append(WITH_BLACK_IMAGES if self.averaged_with_black else "pairs with a black image")
+        if self.averaged_with_black:
+            reasons.append(WITH_BLACK_IMAGES)
+        elif self.black_pairs:
+            reasons.append("pairs with a black image")
         if self.ruined_in_base:
             reasons.append(self.why_ruined_pairs_are_skipped)
         return f"left out: {'; '.join(reasons)}"
 
     # What the samples are like
+
+    @contextmanager
+    def signature_readers(self) -> Iterator[tuple[ReadSignature, ReadSignature]]:
+        """Open both sides' stored signatures. Raises UserError if a file is damaged."""
+        base_file, student_file = (saved.path.with_name(signatures.FILE) for saved in (self.base, self.student))
+        with (
+            signatures.reader(base_file, Signature.from_bytes) as read_base,
+            signatures.reader(student_file, Signature.from_bytes) as read_student,
+        ):
+            yield read_base, read_student
 
     @cached_property
     def sample_noun(self) -> str:
@@ -292,6 +301,7 @@ class AlignedResults:
         student = self.student_samples
         if not student.rows or not all(row.get("look") for row in (*student.rows, *student.partners)):
             return False
+        # Thumbnails are centred and have length 1, so their dot product is their correlation.
         correlations = (student.thumbnails * thumbnails_of(student.partners)).sum(axis=1)
         return bool(np.median(correlations) < MIN_SAME_SCENE_CORRELATION)
 
@@ -323,10 +333,14 @@ class AlignedResults:
     # Which metrics can be compared
 
     def comparability(self, metric: str) -> Comparability:
-        """Return whether a metric can be judged, and if not, why."""
+        """Return whether a metric can be judged, and if not, why.
+
+        The user may waive a network only now, with `pdmd compare --without`. If the student has no values of that
+        network's metric, it then counts as waived, unless measuring was tried, and the values are unusable or lost.
+        """
         student = self.student.record(metric)
-        may_lack_network = student.status not in ("measured", "unusable", "lost")
-        if may_lack_network and spec(metric).network in self.waived_networks:  # the comparison itself may waive it
+        was_never_measured = student.status not in ("measured", "unusable", "lost")
+        if was_never_measured and spec(metric).network in self.waived_networks:
             student = replace(student, status="waived")
         return compare_records(metric, self.base.record(metric), student)
 
@@ -335,18 +349,21 @@ class AlignedResults:
 
     def is_subject_motion(self, metric: str) -> bool:
         """Return whether this is pdmd's own metric of the subject's motion, and both sides have it."""
-        is_from_option = self.student.record(metric).defined_by == "option"
+        is_from_option = self.student.record(metric).defined_by == "option"  # a user's --metric of the same name
         return parse_name(metric).quantity == SUBJECT_MOTION and self.both_have(metric) and not is_from_option
 
     def definition(self, metric: str) -> MetricRecord:
         """Return the record whose `scale` and `max_margin` apply: the student's, the base's, or else today's."""
         for record in self.student.record(metric), self.base.record(metric):
-            if record.version:
+            if record.version:  # a side that does not know the metric has none
                 return record
         return missing_record(metric, "absent", is_from_option=False)
 
     def why_incomparable(self, metric: str) -> str:
-        """Return why the two sides' values of a user's metric must not be compared, with the remedy; or else ""."""
+        """Return why the two sides' values of a user's metric must not be compared, with the remedy; or else "".
+
+        Either the metric reads the prompt and was measured without one, or the two sides have different code for it.
+        """
         if self.both_have(metric) and lacked_prompts([self.base, self.student], metric):
             return f"it reads the prompt, which is not known; {NAME_THE_PROMPTS}"
         comparability = self.comparability(metric)

@@ -23,9 +23,10 @@ from ...results.stored_user_metrics import option_for
 def compare_records(metric: str, base: MetricRecord, student: MetricRecord) -> Comparability:
     """Return whether the base and the student can be compared by a metric, and if not, why."""
     in_both = base.is_measured and student.is_measured
-    names = base.settings.get("name"), student.settings.get("name")
-    if in_both and all(names) and names[0] != names[1]:  # another estimator explains any other difference
-        return Comparability(Cause.OTHER_ESTIMATOR, difference=("estimator", *names))
+    # The tests go from the widest cause to the narrowest, since another estimator explains any other difference.
+    base_estimator, student_estimator = base.settings.get("name"), student.settings.get("name")  # such as "dis-2"
+    if in_both and base_estimator and student_estimator and base_estimator != student_estimator:
+        return Comparability(Cause.OTHER_ESTIMATOR, difference=("estimator", base_estimator, student_estimator))
     if _has_other_version(base, student):  # a new version may have new settings too
         return Comparability(Cause.OTHER_VERSION)
     if not in_both:
@@ -84,6 +85,7 @@ def _has_other_version(base: MetricRecord, student: MetricRecord) -> bool:
     """Return whether two records of one of pdmd's own metrics state different versions, and either has values."""
     if base.is_custom or student.is_custom or not (base.is_measured or student.is_measured):
         return False
+    # `guard_version` is the version of the rule for blank frames, which only RAFT's metrics have.
     differs = (base.version, base.guard_version) != (student.version, student.guard_version)
     return bool(base.version and student.version) and differs
 
@@ -106,25 +108,35 @@ def _difference_in_measuring(base: MetricRecord, student: MetricRecord) -> tuple
 
 
 def _without_values(metric: str, base: MetricRecord, student: MetricRecord) -> Comparability:
-    """Return why a metric cannot be judged, given that at least one side has no values."""
+    """Return why a metric cannot be judged, given that at least one side has no values.
+
+    A record's `status` says why it has none. These statuses matter here:
+
+        lost         the result should have values, but they are gone
+        waived       the user has turned the metric's network off
+        unavailable  the network could not be had, or has failed
+        unusable     no sample could be scored
+        absent       the benchmark did not know the metric
+    """
     for side, record in ("base", base), ("student", student):
         if record.status == "lost":
             cause = Cause.DROPPED if base.is_measured else Cause.NO_VALUES
             return Comparability(cause, f"the {side}'s {record.reason}", lacking=side, is_lost=True)
 
     needs_download = spec(metric).network in SOURCES and not spec(metric).of_flow  # DIS can take the place of RAFT
-    if not base.is_measured:
+    if not base.is_measured:  # then the student has dropped nothing
         cause = Cause.NO_NETWORK if needs_download and student.status != "unusable" else Cause.NO_VALUES
         if student.is_measured:
             return Comparability(cause, "the base was measured without it", base.reason, lacking="base")
         errors = [record.reason for record in (student, base) if record.status in ("unavailable", "unusable")]
         return Comparability(cause, errors[0] if errors else "")
 
+    # Only the student lacks the values. A user's metric, or one of CONTENT, counts as dropped even if it is absent.
     if needs_download and student.status in ("waived", "unavailable"):
         cause = Cause.NO_NETWORK
     elif student.status != "absent" or base.is_custom or metric in CONTENT:
         cause = Cause.DROPPED
-    else:  # the student's benchmark did not know the metric
+    else:
         cause = Cause.NO_VALUES
     how_to_add = f"add {option_for(metric)} to its pdmd bench" if base.defined_by == "option" else ""
     return Comparability(cause, "the student was measured without it", student.reason or how_to_add, lacking="student")

@@ -4,7 +4,7 @@ A base and a student can only be compared if they had the same prompts, seeds an
 were measured by the same estimators (same_measuring.py). `check_comparable` runs these checks in order.
 """
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Set
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -27,26 +27,27 @@ def check_comparable(
 ) -> AlignedResults:
     """Return two results with their samples paired. Raises UserError if the results do not measure the same thing.
 
-    The models, their steps and their guidance may differ, since they are what is compared. Without `same_noise`, the
-    seeds may differ too.
+    The models, their steps and their guidance may differ, since they are what is compared. Without `same_noise`
+    (--other-noise), the seeds may differ too.
 
-    `by_prompt` says that the samples will be compared pair by pair, so a result may mix sizes or frame rates. Without
-    it, the two results' means are compared, and these must be over samples of the same size and frame rate.
+    Usually only pairs of samples are compared (`by_prompt`), so a result may mix sizes or frame rates. A table of
+    several models also compares the results' means, which must then be over samples of the same size and frame rate.
     """
     check_has_samples(base)
     check_has_samples(student)
 
-    # Pair the samples.
-    formats = formats_of(base), formats_of(student)  # the samples' sizes and frame rates
-    base, student = _without_replaced_metrics(base, student), _without_replaced_metrics(student, base)
+    # Pair the samples. The `formats` look up any file's size and frame rate, even after `_limit_to_round` drops it.
+    formats = formats_of(base), formats_of(student)
+    custom_in_base, custom_in_student = custom_names(base.result), custom_names(student.result)
+    base = _without_built_in(base, custom_in_student - custom_in_base)
+    student = _without_built_in(student, custom_in_base - custom_in_student)
     results = with_same_ids(base, student)
-    base, student = results.base, results.student
 
-    # Check how the samples were made.
-    check_settings(base, student, same_noise)
+    # Check how the samples were made. The settings are those of the whole base, before it is cut down.
+    check_settings(results.base, results.student, same_noise)
     results = _limit_to_round(results)
-    base = results.base
-    check_prompt_files(base, student, student.first("prompt"))
+    base, student = results.base, results.student
+    check_prompt_files(base, student, student_texts=student.first("prompt"))
     check_prompt_texts(base, student)
     check_averaged_formats(results, by_prompt)
     check_pairs(results.pairs, (base.path, student.path), same_noise)
@@ -82,9 +83,9 @@ def check_planned(base: SavedResult, generation: Mapping[str, Any], texts: Mappi
     if base.result.stopped_early:
         raise UserError(_stopped_early_message(base))
     made = GenerationRecord.read(generation)
-    suite, name, prompts = str(made.suite.name), str(made.model.name), made.prompts.n
     # `check_settings` only reads how samples are made, so a result without any values can stand in for the student's.
-    unmeasured = Result(SCHEMA_VERSION, suite, name, generation, {}, prompts, (), (), {})
+    suite, name, prompt_count = str(made.suite.name), str(made.model.name), made.prompts.n
+    unmeasured = Result(SCHEMA_VERSION, suite, name, generation, {}, prompt_count, (), (), {})
     planned = SavedResult(folder, unmeasured, items=(), prompts=())
     check_settings(base, planned, same_noise=True)
     check_prompt_files(base, planned, texts)
@@ -93,18 +94,19 @@ def check_planned(base: SavedResult, generation: Mapping[str, Any], texts: Mappi
 def _limit_to_round(results: AlignedResults) -> AlignedResults:
     """Return the results without the base's prompts and seeds that the student's rounds have left out.
 
-    Raises UserError if the base stopped before the student did.
+    For example, --until-decided has sampled the student with 20 prompts so far, and the base has all 80. The other 60
+    must not count as missing. Raises UserError if the base stopped before the student did.
     """
     base, student = results.base, results.student
     if base.result.stopped_early and not student.by_prompt.keys() <= base.by_prompt.keys():
         raise UserError(_stopped_early_message(base))
-    round = student.result.round
-    if round is None:
+    last_round = student.result.round
+    if last_round is None:
         return results
-    if round.is_early:  # the student has only some of the prompts so far
+    if last_round.is_early:  # the student has only some of the prompts so far
         base = base.with_prompts(student.by_prompt.keys())
-    if round.seeds and not base.is_from_another_tool:
-        base = base.with_first_seeds(round.seeds)
+    if last_round.seeds and not base.is_from_another_tool:
+        base = base.with_first_seeds(last_round.seeds)
     return replace(results, base=base)
 
 
@@ -112,11 +114,11 @@ def _stopped_early_message(base: SavedResult) -> str:
     return f"not comparable: the base {base.path} stopped after {base.result.round}; {HOW_TO_COMPLETE}"
 
 
-def _without_replaced_metrics(saved: SavedResult, other: SavedResult) -> SavedResult:
-    """Return `saved` without each built-in metric whose name a user's metric has in the `other` result.
+def _without_built_in(saved: SavedResult, quantities: Set[str]) -> SavedResult:
+    """Return `saved` without its built-in metrics of these names, which are a user's metrics on the other side.
 
-    The two metrics share only their name, so their values must not be compared.
+    For example, the student was measured with a user's own `sharpness`. The base's built-in `sharpness` shares only the
+    name with it, so their values must not be compared.
     """
-    replaced = custom_names(other.result) - custom_names(saved.result)
-    names = [metric.name for metric in saved.result.metrics if metric.quantity in replaced]
+    names = [metric.name for metric in saved.result.metrics if metric.quantity in quantities]
     return replace(saved, result=saved.result.without(names)) if names else saved

@@ -1,6 +1,7 @@
 """Records each correction of a metric's values, and gives the uncorrected figure if the corrections move it far.
 
-A rule hands its result to `corrected`. Afterwards, `notes_on_moved_figures` writes lines such as:
+A rule hands its result to `corrected`. A figure is the student's average as a share of the base's, such as "80 % of the
+base's optical flow". With `uncorrected_figures`, notes.py writes lines such as:
 
     RAFT sees motion in blank frames and noise: such frames count as still in 6 of the student's clips and in 0 of the
     base's; without that, it would have 410 % of the base's optical flow instead of 0 %
@@ -21,6 +22,7 @@ from ..paired_values import PairedValues
 LARGE_MOVE = 0.1
 ROUNDING = 1e-9  # a value that changes by a smaller share has not been touched
 BASIS_WORDS = {Basis.TYPICAL: " in the typical prompt", Basis.AT_EQUAL_CONTRAST: " at equal contrast"}
+#: The note of Rule.FLOOR, which both motion_values.py and subjects.py apply.
 ON_FLOOR = "a clip or a subject that nearly stands still counts with the least visible motion"
 
 
@@ -62,30 +64,39 @@ def _differ(old: float, new: float) -> bool:
     return not math.isclose(old, new, rel_tol=ROUNDING)
 
 
-def notes_on_moved_figures(all_values: Sequence[PairedValues]) -> dict[str, str]:
-    """Return the notes of the corrections that have moved a figure far, each mapped to a longer line that adds the
-    uncorrected figure. If several rules have touched a metric, its figure goes with the rule that has moved it most."""
+def uncorrected_figures(all_values: Sequence[PairedValues]) -> dict[str, list[str]]:
+    """Return the figures that corrections have moved far, such as "410 % of the base's optical flow instead of 0 %".
+
+    Each figure is listed under the note of the correction that has moved it most. A rule that touches several metrics
+    gives them all the same note, so their figures end up in one line.
+    """
     figures_by_note: dict[str, list[str]] = {}
     for values in all_values:
         if not values.corrections or values.problem:
             continue
         uncorrected, judged = values.corrections[0].before, shares_of(values)
-        moved = [basis for basis in uncorrected if _is_large_move(uncorrected[basis], judged.get(basis))]
-        shown = moved[:1]  # the usual basis comes first
-        # Tables show both models' mean flows, so a reader would notice even a small move of their ratio.
-        if Basis.MEAN in uncorrected and _percent(uncorrected[Basis.MEAN]) != _percent(judged.get(Basis.MEAN, 0)):
-            shown = list(dict.fromkeys([Basis.MEAN, *shown]))
-        for basis in shown:
+        for basis in _bases_to_show(uncorrected, judged):
             figure = f"{_percent(uncorrected[basis])} of the base's {plain_title(values.metric)}"
             figure += BASIS_WORDS.get(basis, "")
             if basis in judged:
                 figure += f" instead of {_percent(judged[basis])}"
             cause = max(values.corrections, key=partial(_move, basis=basis))
             figures_by_note.setdefault(cause.note, []).append(figure)
-    return {
-        note: f"{note}; without that, it would have {', and '.join(figures)}"
-        for note, figures in figures_by_note.items()
-    }
+    return figures_by_note
+
+
+def _bases_to_show(uncorrected: Shares, judged: Shares) -> list[Basis]:
+    """Return the first basis on which the figure has moved far. `shares_of` lists the metric's usual basis first.
+
+    The ratio of the mean flows (Basis.MEAN) is shown as well if it has moved at all. Tables print both models' mean
+    flows, so a reader would notice even a small move.
+    """
+    moved_far = [basis for basis in uncorrected if _is_large_move(uncorrected[basis], judged.get(basis))]
+    shown = moved_far[:1]
+    if Basis.MEAN in shown or Basis.MEAN not in uncorrected:
+        return shown
+    mean_has_moved = _percent(uncorrected[Basis.MEAN]) != _percent(judged.get(Basis.MEAN, 0))
+    return [Basis.MEAN, *shown] if mean_has_moved else shown
 
 
 def _is_large_move(uncorrected: float, judged: float | None) -> bool:
@@ -96,7 +107,8 @@ def _is_large_move(uncorrected: float, judged: float | None) -> bool:
 
 
 def _move(correction: Correction, basis: Basis) -> float:
-    """Return how far a correction has moved the share on this basis. Taking the share away is the largest move."""
+    """Return how far a correction has moved the share on this basis. If no share is left afterwards, as when the
+    base turns out to stand still, the move is infinite."""
     if basis not in correction.before:
         return 0.0
     return abs(correction.after.get(basis, math.inf) - correction.before[basis])

@@ -3,6 +3,9 @@
 If a clip is noisier than its partner, noise is added to the partner, which is then measured again (added_noise.py).
 For example, a grainy student's clip has a flow of 1.5, and the base's clean clip has 1.0. With the same grain added,
 the base's clip gets 1.4. The comparison then uses 1.5 against 1.4.
+
+"Noise" here is the grain in a clip's frames, and has nothing to do with seeds. The noisier clip may be either model's.
+Clips are corrected one by one, and each change then goes into its prompt's mean (`_PromptMeans`).
 """
 
 from collections import Counter
@@ -49,15 +52,32 @@ def under_equal_noise(paired: PairedValues, results: AlignedResults) -> tuple[Pa
     clips = list(_paired_clips(paired, results))
     flows = _PromptMeans(paired, clips)
 
-    # 1. A clip of pure noise has no motion.
     for clip in clips:
-        if clip.is_pure_noise:
-            without_blank = without_blank_frames(clip.row, paired.metric)  # the mean has this value, if there is one
-            flows.change_one_clip(clip.side, clip.prompt, -(clip.value if without_blank is None else without_blank))
+        if clip.is_pure_noise:  # it has no motion, so all that it has added to its prompt's mean is taken out
+            without_blank = without_blank_frames(clip.row, paired.metric)  # None unless that rule has lowered its flow
+            counted_flow = clip.value if without_blank is None else without_blank
+            flows.change_one_clip(clip.side, clip.prompt, -counted_flow)
     paired = corrected(paired, flows.applied_to(paired), Rule.PURE_NOISE, ON_PURE_NOISE)
 
-    # 2. The partner of each noisier clip is measured again. If that is impossible, and if noise may explain why the
-    # noisier clip has more flow, the prompt is left out.
+    equalised, left_out = _equalise_flows(flows, clips, results)
+    phrases = []
+    if equalised:
+        phrases.append(f"for {len(equalised)} of the pairs, noise was made equal before the flow was compared")
+    if left_out:
+        phrases.append(f"the flow of {len(left_out)} of the prompts was left out")
+    if not phrases:
+        return paired, []
+    note = f"noise counts as motion: {', and '.join(phrases)}"
+    remaining = flows.applied_to(paired).of_prompts(set(paired.ids) - left_out)
+    return corrected(paired, remaining, Rule.EQUAL_NOISE, note), [note]
+
+
+def _equalise_flows(flows: _PromptMeans, clips: list[PairedClip], results: AlignedResults) -> tuple[set[str], set[str]]:
+    """Measure the partner of each noisier clip with added noise, and put the change into `flows`.
+
+    Returns the prompts that were equalised, and the prompts to leave out. A prompt is left out if a partner cannot be
+    measured, and noise may be the reason why the noisier clip has more flow.
+    """
     pure_noise = {(clip.side, key_of(clip.row)) for clip in clips if clip.is_pure_noise}  # no motion to measure
     noisier = [
         clip for clip in clips if clip.extra_noise and (clip.partner_side, key_of(clip.partner)) not in pure_noise
@@ -71,18 +91,7 @@ def under_equal_noise(paired: PairedValues, results: AlignedResults) -> tuple[Pa
             equalised.add(clip.prompt)
         elif clip.value >= clip.partner_value and _may_come_from_noise(clip, results):
             left_out.add(clip.prompt)
-
-    # 3. Say what was done.
-    phrases = []
-    if remeasured := equalised - left_out:
-        phrases.append(f"for {len(remeasured)} of the pairs, noise was made equal before the flow was compared")
-    if left_out:
-        phrases.append(f"the flow of {len(left_out)} of the prompts was left out")
-    if not phrases:
-        return paired, []
-    note = f"noise counts as motion: {', and '.join(phrases)}"
-    remaining = flows.applied_to(paired).of_prompts(set(paired.ids) - left_out)
-    return corrected(paired, remaining, Rule.EQUAL_NOISE, note), [note]
+    return equalised - left_out, left_out
 
 
 def subjects_under_equal_noise(paired: PairedValues, results: AlignedResults) -> PairedValues:
@@ -95,12 +104,14 @@ def subjects_under_equal_noise(paired: PairedValues, results: AlignedResults) ->
     noisier_and_slower = [clip for clip in clips if clip.extra_noise and clip.value < clip.partner_value]
     if not noisier_and_slower:
         return paired
-    before, motions = (paired.base, paired.student), _PromptMeans(paired, clips)
+    motions = _PromptMeans(paired, clips)
     for clip, partner_with_noise in _measure_partners(noisier_and_slower, SUBJECT_MOTION, results):
         if partner_with_noise is not None:
+            # The share is taken of the prompt's mean, because subjects.py may have rescaled the clips' stored values.
             hidden_share = max(0.0, 1 - partner_with_noise / clip.partner_value)
-            prompt_mean = before[clip.partner_side][paired.ids.index(clip.prompt)]
-            motions.change_one_clip(clip.partner_side, clip.prompt, -hidden_share * prompt_mean)
+            partner_means = paired.base if clip.partner_side == BASE else paired.student
+            hidden_motion = hidden_share * partner_means[paired.ids.index(clip.prompt)]
+            motions.change_one_clip(clip.partner_side, clip.prompt, -hidden_motion)
     equalised = motions.applied_to(paired, at_least=np.minimum(paired.base, paired.student))
     note = "noise hides a subject's motion, so noise was made equal before that motion was compared"
     return corrected(paired, equalised, Rule.EQUAL_NOISE, note)
@@ -129,7 +140,7 @@ class PairedClip:
 
 
 def _paired_clips(paired: PairedValues, results: AlignedResults) -> Iterator[PairedClip]:
-    """Yield every clip whose motion is compared: first the student's clips, then the base's."""
+    """Yield every clip whose motion is compared. So each pair comes twice, once as seen from either side."""
     prompts, metric = set(paired.ids), paired.metric
     for side, partner_side in (STUDENT, BASE), (BASE, STUDENT):
         samples = results.samples[side]
@@ -184,8 +195,10 @@ class _PromptMeans:
         self.means[side][self.ids.index(prompt)] += change / self.clip_counts[side, prompt]
 
     def applied_to(self, paired: PairedValues, at_least: float | np.ndarray = 0.0) -> PairedValues:
-        """Return `paired` with the corrected means. These can have become negative, since a mean excludes blank frames,
-        whereas a change is that of the whole clip."""
+        """Return `paired` with the corrected means, raised to `at_least`.
+
+        A mean can have become negative, since it excludes blank frames, whereas a change is that of the whole clip.
+        """
         base, student = np.maximum(self.means, at_least)
         return replace(paired, base=base, student=student)
 

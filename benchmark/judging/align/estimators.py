@@ -33,6 +33,7 @@ def networks_behind(saved: SavedResult) -> dict[str, Mapping[str, Any]]:
     """Return the entry of each network that measured a result, by the network's name in SOURCES."""
     records = {}
     for name, record in saved.result.provenance.items():
+        # An entry is stored under the name of its metric, but the estimator of optical flow under "flow".
         network = spec(FLOW if name == "flow" else name).network
         if network in SOURCES and isinstance(record, Mapping) and "sha256" in record:
             records[network] = record
@@ -45,7 +46,7 @@ def networks_to_match(base: SavedResult, gates: Gates | None) -> set[str]:
     These are RAFT, and the networks without which one of the `gates` would fail. None stands for the default gates,
     which judge the metrics of every network.
     """
-    metrics = [gate.metric for gate in gates.gates] if gates and not gates.extends_default else list(METRICS)
+    metrics = list(METRICS) if gates is None or gates.extends_default else [gate.metric for gate in gates.gates]
     enabled = [metric for metric in metrics if not (gates and gates.is_off(metric))]
     gated = {spec(metric).network for metric in enabled if base.has(metric)}
     return networks_behind(base).keys() & {"raft", *gated}

@@ -38,29 +38,35 @@ class NetworkOptions:
 NO_OPTIONS = NetworkOptions()
 
 
-def with_same_versions(results: AlignedResults, options: NetworkOptions) -> AlignedResults:
-    """Return the results, measured again or without the metrics whose versions differ. Usually none differs."""
+def measure_outdated_again(results: AlignedResults, options: NetworkOptions) -> AlignedResults:
+    """Return the results with the same version of each measurement on both sides. Usually they have that already."""
     differing = other_versions(results.base.result, results.student.result)
     if not differing:
         return results
-    base, student, reason = results.base, results.student, ""
+    if results.same_files:  # equal files would only get equal values
+        return _without(results, differing, reason="")
+
+    base, student = results.base, results.student
     outdated_in_base = [name for name in differing if not is_current(base.result, name)]
     outdated_in_student = [name for name in differing if not is_current(student.result, name)]
-    if not results.same_files:  # equal files would only get equal values
-        try:
-            for saved, outdated in (base, outdated_in_base), (student, outdated_in_student):
-                if outdated:  # check both sides before the slow work begins
-                    _check_samples(saved)
-            new_base = rescored(base, outdated_in_base, student, options.weights, options.device)
-            new_student = rescored(student, outdated_in_student, new_base, options.weights, options.device)
-            return replace(results, base=new_base, student=new_student)
-        except UserError as error:
-            reason = str(error)
+    try:
+        for saved, outdated in (base, outdated_in_base), (student, outdated_in_student):
+            if outdated:  # check both sides before the slow work begins
+                _check_samples(saved)
+        base = rescored(base, outdated_in_base, options.weights, options.device, networks_like=student)
+        student = rescored(student, outdated_in_student, options.weights, options.device, networks_like=base)
+    except UserError as error:
+        return _without(results, differing, reason=str(error))
+    return replace(results, base=base, student=student)
 
+
+def _without(results: AlignedResults, measurements: tuple[str, ...], reason: str) -> AlignedResults:
+    """Return both results without these measurements. `reason` says why they could not be measured again."""
+    base, student = results.base, results.student
     # As in every changed copy, `stored` keeps the result as it is on disk.
-    base = replace(base, result=base.result.without(differing), stored=base.stored or base)
-    student = replace(student, result=student.result.without(differing), stored=student.stored or student)
-    return replace(results, base=base, student=student, other_versions=differing, why_not_measured_again=reason)
+    base = replace(base, result=base.result.without(measurements), stored=base.stored or base)
+    student = replace(student, result=student.result.without(measurements), stored=student.stored or student)
+    return replace(results, base=base, student=student, other_versions=measurements, why_not_measured_again=reason)
 
 
 def other_versions(base: Result, student: Result) -> tuple[str, ...]:
@@ -73,7 +79,10 @@ def other_versions(base: Result, student: Result) -> tuple[str, ...]:
 
 
 def is_current(result: Result, measurement: str) -> bool:
-    """Return whether a result has the version of a measurement that pdmd computes."""
+    """Return whether a result has the version of a measurement that pdmd computes.
+
+    RAFT's metrics also record a `guard_version`, which is that of the rule for blank frames. For others it is "".
+    """
     record = result.record(measurement)
     version = STATISTICS_VERSION if measurement == STATISTICS else spec(measurement).version
     return record.version == str(version) and record.guard_version in ("", str(GUARD_VERSION))
@@ -85,7 +94,7 @@ def _check_samples(saved: SavedResult) -> None:
     for row in saved.items:
         if not is_readable(row):
             continue
-        # Without a checksum, only the files in the result's own folder are trusted to be unchanged.
+        # Without a checksum, the samples are only trusted if their folder (`home`) is that of result.json.
         can_be_verified = row.get("sha256") or saved.home == saved.path.parent
         try:
             is_there = saved.file_of(row).exists()  # raises UserError if the checksum differs

@@ -12,7 +12,7 @@ from dataclasses import replace
 
 import numpy as np
 
-from ...results.saved import key_of
+from ...results.saved import SavedResult, key_of
 from ..corrections import Rule
 from ..paired_values import PairedValues
 from ..scales import Halves
@@ -26,26 +26,33 @@ from .subjects import compared_subject_motion
 def with_motion_corrected(
     stored: Sequence[PairedValues], results: AlignedResults
 ) -> tuple[list[PairedValues], list[str]]:
-    """Return the `stored` values of all metrics with those of motion corrected, and the notes on equal noise."""
+    """Return the `stored` values of all metrics with those of motion corrected, and the notes on grainy clips."""
     is_toy_world = results.base.result.metric("fidelity") is not None  # only the built-in toys have that metric
-    all_values, noise_notes = [], list[str]()
+    all_values: list[PairedValues] = []
+    grain_notes: list[str] = []
     for values in stored:
         values = replace(values, same_files=results.same_files)
-        is_subject_motion = results.is_subject_motion(values.metric)
-        if values.ids and (values.is_flow or is_subject_motion):  # before one side is adjusted to the other
-            values = replace(values, measured_means=(float(values.base.mean()), float(values.student.mean())))
-        if values.is_flow or values.quantity == "steadiness":
-            values = _without_slow_drift(values, results)
-
         if values.is_flow:
+            values = _without_slow_drift(_with_measured_means(values), results)
             if not is_toy_world:  # a toy world's clips have no grain
-                values, noise_notes = under_equal_noise(values, results)
+                values, grain_notes = under_equal_noise(values, results)
             all_values.append(corrected(values, replace(values, has_floor=True), Rule.FLOOR, ON_FLOOR))
-        elif not is_subject_motion:
+        elif values.quantity == "steadiness":
+            all_values.append(_without_slow_drift(values, results))
+        elif results.is_subject_motion(values.metric):
+            subjects = compared_subject_motion(_with_measured_means(values), results)
+            if subjects:
+                all_values.append(subjects)
+        else:
             all_values.append(values)
-        elif subjects := compared_subject_motion(values, results):
-            all_values.append(subjects)
-    return all_values, noise_notes
+    return all_values, grain_notes
+
+
+def _with_measured_means(values: PairedValues) -> PairedValues:
+    """Return the values with both sides' present means recorded, before a correction adjusts one side to the other."""
+    if not values.ids:
+        return values
+    return replace(values, measured_means=(float(values.base.mean()), float(values.student.mean())))
 
 
 def _without_slow_drift(values: PairedValues, results: AlignedResults) -> PairedValues:
@@ -59,31 +66,33 @@ def _without_slow_drift(values: PairedValues, results: AlignedResults) -> Paired
 
 
 def values_by_clip(results: AlignedResults, metrics: Sequence[str]) -> dict[str, PairedValues]:
-    """Return the paired values of single clips, with their `halves`, for those `metrics` that have a value for each.
+    """Return the paired values of single clips, by metric, for those `metrics` that have a value for each clip.
 
-    For a whole large suite, the interval is "over seeds": it compares two halves of each prompt's seeds. It needs
-    single clips, because the logarithm of a prompt's mean depends on how many seeds went into it. Each pair of clips
-    is corrected as if it were a prompt.
+    For a whole large suite, the confidence interval is "over seeds": it compares two halves of each prompt's seeds. It
+    needs single clips, because the logarithm of a prompt's mean depends on how many seeds went into it.
+
+    So each clip becomes a prompt of its own, and is paired and corrected like any prompt. For example, the seed 1 of
+    "m003" becomes the prompt "m003/1". The field `halves` then says which prompt and seed each clip came from.
     """
-    # Make each clip a prompt of its own, with an id such as "m003/1".
-    sides = []
-    for saved in results.base, results.student:
-        ids = ["/".join(key_of(row)) for row in saved.items]
-        samples = [replace(sample, id=clip) for sample, clip in zip(saved.samples, ids, strict=True)]
-        sides.append(saved.with_samples(samples))
-    clips, base = replace(results, base=sides[0], student=sides[1]), results.base
-
-    # A metric such as diversity has no value for a single clip: its rows are those of prompts.csv.
+    base = results.base
+    clips = replace(results, base=_clips_as_prompts(base), student=_clips_as_prompts(results.student))
+    # A metric such as diversity has no value for a single clip: its rows are those of prompts.csv, not of items.csv.
     per_clip = [metric for metric in metrics if base.result.metric(metric) and base.rows(metric) is base.items]
     all_values, _ = with_motion_corrected([pair_stored(clips, metric) for metric in per_clip], clips)
 
-    indices = {}  # of each clip's prompt and seed
+    indices = {}  # "m003/1" -> the index of its prompt, and of its seed within that prompt
     for prompt_index, (prompt, seeds) in enumerate(results.shared_seeds.items()):
         for seed_index, seed in enumerate(seeds):
             indices[f"{prompt}/{seed}"] = prompt_index, seed_index
     by_metric = {}
     for values in all_values:
         if values.ids:
-            prompts, seed_indices = np.array([indices[clip] for clip in values.ids]).T
-            by_metric[values.metric] = replace(values, halves=Halves(prompts, seed_indices, results.seed_count))
+            prompt_indices, seed_indices = np.array([indices[clip] for clip in values.ids]).T
+            by_metric[values.metric] = replace(values, halves=Halves(prompt_indices, seed_indices, results.seed_count))
     return by_metric
+
+
+def _clips_as_prompts(saved: SavedResult) -> SavedResult:
+    """Return the result with the id "PROMPT/SEED" for each sample."""
+    ids = ["/".join(key_of(row)) for row in saved.items]
+    return saved.with_samples([replace(sample, id=clip) for sample, clip in zip(saved.samples, ids, strict=True)])

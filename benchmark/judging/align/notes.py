@@ -18,6 +18,7 @@ from ...suites import NO_PROMPTS
 from ..corrections import Rule
 from ..paired_values import PairedValues
 from .aligned_results import AlignedResults
+from .corrected_values import uncorrected_figures
 from .pair_metrics import note_on_blank_frames
 
 #: The packages that read samples, and those that run the metrics' networks.
@@ -25,7 +26,23 @@ READING = ("av", "pillow", OPENCV)
 MEASURING = ("torch", "torchvision", "transformers")
 
 
-def notes_on(results: AlignedResults, all_values: Sequence[PairedValues]) -> Iterator[str]:
+def notes_and_background(
+    results: AlignedResults, all_values: Sequence[PairedValues], grain_notes: Sequence[str]
+) -> tuple[list[str], list[str]]:
+    """Return the notes, and the lines of background. `grain_notes` say what equal_noise.py did about grainy clips."""
+    notes = list(_notes(results, all_values))
+    background = [*grain_notes, *_background(results, all_values)]
+
+    # A correction that has moved a figure far ends the background, with the uncorrected figure. Its plain note may be
+    # among the lines above, and is taken out so that it is not printed twice.
+    for note, figures in uncorrected_figures(all_values).items():
+        notes = [line for line in notes if line != note]
+        background = [line for line in background if line != note]
+        background.append(f"{note}; without that, it would have {', and '.join(figures)}")
+    return notes, background
+
+
+def _notes(results: AlignedResults, all_values: Sequence[PairedValues]) -> Iterator[str]:
     """Yield the lines that may change how the verdict is read."""
     left_out: list[str] = []
     for values in all_values:
@@ -52,12 +69,13 @@ def notes_on(results: AlignedResults, all_values: Sequence[PairedValues]) -> Ite
         yield f"other libraries can change values ({versions}); in doubt, benchmark both models in one environment"
 
 
-def background_of(results: AlignedResults, all_values: Sequence[PairedValues]) -> Iterator[str]:
+def _background(results: AlignedResults, all_values: Sequence[PairedValues]) -> Iterator[str]:
     """Yield the lines that only say how the comparison was made."""
     for values in all_values:  # the prompts whose subjects were too fast to be measured
         yield from (correction.note for correction in values.corrections if correction.rule is Rule.TOO_FAST)
     if results.student.result.made.model.domain == NO_PROMPTS:
-        how = "" if any(IN_ORDER in reading for reading in results.pairs.readings) else " with the same name"
+        by_position = any(IN_ORDER in reading for reading in results.pairs.readings)
+        how = "" if by_position else " with the same name"
         yield f"{results.pairs.paired_files} pairs of files{how} were compared, since no prompt is known"
     for side, saved in ("base", results.base), ("student", results.student):
         if sizes := saved.result.made.model.downscaled_to:
@@ -78,10 +96,10 @@ def _notes_on_pairs(results: AlignedResults) -> Iterator[str]:
         yield f"{len(copies)} of the student's files are identical to the base's: {listed(copies)}"
 
     shared_prompts = results.base.by_prompt.keys() & results.student.by_prompt.keys()
-    compared_in_base, compared_in_student = results.in_both(base, student)
     unpaired_seeds = []
-    for side, keys in ("base", base.keys() - compared_in_base), ("student", student.keys() - compared_in_student):
-        if count := sum(prompt in shared_prompts for prompt, _ in keys):
+    for side, rows, compared in zip(("base", "student"), results.rows, results.in_both(base, student), strict=True):
+        count = sum(prompt in shared_prompts for prompt, _seed in rows.keys() - compared.keys())
+        if count:
             unpaired_seeds.append(f"{count} {'sample' if count == 1 else 'samples'} of the {side}")
     if unpaired_seeds:
         yield f"only seeds that both sides have are compared; left out: {listed(unpaired_seeds)}"
@@ -131,6 +149,7 @@ def _library_versions(result: Result) -> dict[str, str]:
         if recorded.get(package):
             name = "opencv" if package == OPENCV else package
             versions[name] = str(recorded[package]).partition("+")[0]  # a suffix such as +cu130 only names the build
+    # An estimator records its libraries too, as in {"opencv": "4.12"}. If it is a package itself, the key is "package".
     for name, record in result.measured.estimators.items():
         for key in record.keys() & LIBRARY_KEYS:
             versions[name if key == "package" else key] = str(record[key])

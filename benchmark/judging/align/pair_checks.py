@@ -21,7 +21,7 @@ from ...samples.matching.pairing import UNCOUNTABLE, JointTable, PromptGroup, wi
 
 def check_pairs(pairs: JointTable, paths: Sequence[Path], same_noise: bool = True) -> None:
     """Raise UserError if the two sides have no pair. With `same_noise`, also raise it if most prompts have no seed in
-    common."""
+    common. The base's and the student's `paths` only serve the message."""
     check_any_pair(pairs, paths)
     other_noise = without_common_seed(*pairs.sides) if same_noise else []
     if other_noise:
@@ -90,12 +90,14 @@ def formats_of(saved: SavedResult) -> Formats:
 def format_pairs(pairs: JointTable, formats: Sequence[Formats], step: int = 1) -> FormatPairs:
     """Return the formats of the base's and the student's first sample, for every `step`-th paired prompt.
 
-    `formats` has each side's function that looks up a format. A pair with an unreadable file is left out.
+    `formats` has each side's function that looks up a format. A pair with an unreadable file is left out. A `step`
+    above 1 saves time if these functions have to open the files.
     """
+    format_in_base, format_in_student = formats
     readable = []
     for base, student in pairs.pairs[::step]:
-        base_format = formats[0](base.samples[0].file)
-        student_format = formats[1](student.samples[0].file)
+        base_format = format_in_base(base.samples[0].file)
+        student_format = format_in_student(student.samples[0].file)
         if base_format and student_format:
             readable.append((base_format, student_format))
     return readable

@@ -3,7 +3,8 @@
 A prompt's value is usually the mean of what the result has stored for its samples (`pair_values`). If the base's two
 clips of a prompt have the flows 2 and 4, and the student's have 1 and 2, that prompt's pair is (3, 1.5).
 
-Some samples would distort these means, so three rules correct them:
+The exceptions are `sharpness` and `pictures_alike`, whose means are computed again (`pair_over_shared_samples`), and
+the metrics of embeddings (embedding_values.py). Some samples would distort the means, so three rules correct them:
 
     Rule.BLANK_FRAMES    RAFT sees motion in blank frames, so these count as still
     Rule.UNUSABLE_PAIRS  a black image, or a base that is noise or blank, is no reference, so its pair is left out
@@ -29,7 +30,7 @@ from ...metrics.table import (
     SIMILARITY,
     spec,
 )
-from ...results.saved import Key, key_of
+from ...results.saved import Key, SavedResult, key_of
 from ...results.stored_user_metrics import user_metrics_of
 from ...results.values import corrected_for_blank, prompt_means
 from ...results.values import values as stored_values
@@ -63,7 +64,7 @@ def pair_all(results: AlignedResults) -> list[PairedValues]:
     # These metrics are not stored, but computed from the embeddings of both results.
     if results.both_have("content"):
         paired += pair_content(results)
-    if results.both_have(LIKENESS):
+    if results.both_have(LIKENESS):  # it is judged against the similarity among the base's own seeds
         paired.append(pair_likeness(results, pair_values(results, SIMILARITY)))
     return [_without_diversity_of_noise(values, results) for values in paired]
 
@@ -88,21 +89,18 @@ def pair_values(results: AlignedResults, metric: str, recomputed: Set[str] = fro
     A prompt counts if it has a value on both sides, and if its samples have the same format (size and frame rate).
     The returned object notes harmless gaps in `left_out`. Serious gaps become its `problem`, which fails the gate.
 
-    Only `pair_over_shared_samples` passes `recomputed`. It will replace these prompts' values, so they can stay even
-    if a ruined sample went into them.
+    `recomputed` has the prompts whose values the caller will replace (only `pair_over_shared_samples` does). These
+    prompts can stay even if a ruined sample went into their stored values.
     """
-    # Average each side's stored values by prompt.
     base_column, student_column = stored_values(results.base, metric), stored_values(results.student, metric)
-    base_values, student_values = results.in_both(base_column.samples, student_column.samples)
+    base_values, student_values = results.in_both(base_column.samples, student_column.samples)  # by (prompt, seed)
     base_means, student_means = prompt_means(base_values), prompt_means(student_values)
     shared = [prompt for prompt in base_means if prompt in student_means]
-    ids = tuple(prompt for prompt in shared if prompt not in results.format_mismatches)
-
-    # Decide whether the values are too incomplete to be judged.
     problem, left_out = gaps_in(results, metric, base_column, student_column, shared)
+
+    ids = tuple(prompt for prompt in shared if prompt not in results.format_mismatches)
     if results.comparability(metric).answer is not Answer.JUDGE:  # values from different code are not paired at all
         ids = ()
-
     record = results.base.record(metric)
     stored = PairedValues(
         metric=metric,
@@ -119,21 +117,30 @@ def pair_values(results: AlignedResults, metric: str, recomputed: Set[str] = fro
     if stored.is_flow:  # the floor under tiny flows is the last correction, in motion_values.py
         stored = replace(stored, moving_visibly=results.moving_visibly, has_floor=False)
 
-    # Count blank frames as still. This only changes the metrics of RAFT.
-    for saved, by_sample in (results.base, base_values), (results.student, student_values):
-        by_sample |= {key: value for key, value in corrected_for_blank(saved, metric).items() if key in by_sample}
-    without_blank = _with_means(stored, base_values, student_values)
+    base_values = _with_blank_frames_still(base_values, results.base, metric)
+    student_values = _with_blank_frames_still(student_values, results.student, metric)
+    without_blank = _averaged_again(stored, base_values, student_values)
     paired = corrected(stored, without_blank, Rule.BLANK_FRAMES, note_on_blank_frames(results))
-
-    # Leave out the unusable pairs. A user's metric is judged on all samples.
-    if results.base.record(metric).is_custom:
+    if record.is_custom:  # a user's metric is judged on all samples
         return paired
-    usable = paired
-    undistorted = [prompt for prompt in paired.ids if prompt not in results.averaged_with_black]
-    if 2 <= len(undistorted) < len(paired.ids):  # at least two prompts must remain
-        usable = replace(paired.of_prompts(undistorted), left_out=(*paired.left_out, WITH_BLACK_IMAGES))
+
+    usable = _without_black_prompts(paired, results)
     usable = _without_ruined_base(usable, base_values, student_values, results, recomputed)
     return corrected(paired, usable, Rule.UNUSABLE_PAIRS, results.note_on_skipped_pairs)
+
+
+def _with_blank_frames_still(by_sample: Mapping[Key, float], saved: SavedResult, metric: str) -> dict[Key, float]:
+    """Return one side's values with blank frames counted as still. This only changes the metrics of RAFT."""
+    lowered = corrected_for_blank(saved, metric)
+    return {key: lowered.get(key, value) for key, value in by_sample.items()}
+
+
+def _without_black_prompts(paired: PairedValues, results: AlignedResults) -> PairedValues:
+    """Return the values without the prompts whose black images went into the base's value, if two prompts remain."""
+    undistorted = [prompt for prompt in paired.ids if prompt not in results.averaged_with_black]
+    if 2 <= len(undistorted) < len(paired.ids):
+        return replace(paired.of_prompts(undistorted), left_out=(*paired.left_out, WITH_BLACK_IMAGES))
+    return paired
 
 
 def note_on_blank_frames(results: AlignedResults) -> str:
@@ -148,11 +155,11 @@ def note_on_blank_frames(results: AlignedResults) -> str:
     )
 
 
-def _with_means(
+def _averaged_again(
     paired: PairedValues, base: Mapping[Key, float], student: Mapping[Key, float], skipped: Set[Key] = frozenset()
 ) -> PairedValues:
-    """Return the values with each prompt's means over these samples, without the `skipped` ones. A prompt is left out
-    unless both sides have a mean for it."""
+    """Return `paired` with each prompt's mean of these values of single samples, without the `skipped` samples. A
+    prompt is left out unless both sides have a sample of it left."""
     base_means = prompt_means({key: value for key, value in base.items() if key not in skipped})
     student_means = prompt_means({key: value for key, value in student.items() if key not in skipped})
     return _with_known_means(paired.of_prompts(base_means.keys() & student_means.keys()), base_means, student_means)
@@ -176,8 +183,9 @@ def _without_ruined_base(
     whole_prompts = {(prompt, "") for prompt, _ in skipped if prompt in paired.ids and prompt not in recomputed}
     if len(whole_prompts) <= len(paired.ids) / 2:  # at least half of the prompts must remain
         skipped |= whole_prompts
-    usable = _with_means(paired, base, student, skipped)
-    if recomputed or not skipped.isdisjoint(base):  # only tell the user if this metric loses a value
+    usable = _averaged_again(paired, base, student, skipped)
+    loses_a_value = any(key in base for key in skipped)
+    if loses_a_value or recomputed:  # recomputed values are without these pairs too
         return replace(usable, left_out=(*usable.left_out, results.why_ruined_pairs_are_skipped))
     return usable
 
@@ -191,14 +199,17 @@ def pair_over_shared_samples(results: AlignedResults, metric: str) -> PairedValu
     The stored values would mislead if one side had more samples. Sharpness differs much between seeds. `pictures_alike`
     is an image's similarity to the most similar other image of its folder, which rises with the number of images.
     """
-    # First take the samples as they are, and then correct pure noise, so that each step gets its own record.
     base_means, student_means = statistic_by_prompt(results, metric, corrects_noise=False)
+    # `pair_values` chooses the prompts and reports the gaps. Only its numbers are replaced.
     stored = pair_values(results, metric, recomputed=base_means.keys() & student_means.keys())
     gain = contrast_gain(results, stored.ids) if metric == SHARPNESS else None
     paired = replace(_with_known_means(stored, base_means, student_means), contrast_gain=gain)
     if results.black_pairs:  # unlike the stored values, these means are without the black images
         paired = corrected(stored, paired, Rule.UNUSABLE_PAIRS, results.note_on_skipped_pairs)
-    without_noise = _with_known_means(paired, *statistic_by_prompt(results, metric))
+
+    # Pure noise is corrected in a second pass, so that the report can tell how much this rule alone has changed.
+    base_means, student_means = statistic_by_prompt(results, metric, corrects_noise=True)
+    without_noise = _with_known_means(paired, base_means, student_means)
     return corrected(paired, without_noise, Rule.PURE_NOISE, ON_PURE_NOISE)
 
 

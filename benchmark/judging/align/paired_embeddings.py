@@ -13,6 +13,7 @@ from ...results.saved import Key, SavedResult, key_of
 from .aligned_results import AlignedResults
 
 MIN_CONTENT_PROMPTS = 3  # what is computed from DINOv2's embeddings compares prompts with each other
+DINOV2_METRIC = CONTENT[0]  # the metrics of CONTENT share one file of embeddings, so any of them finds it
 
 
 def content_embeddings(results: AlignedResults, skipped: Set[Key] | None = None) -> tuple[Embeddings, Embeddings]:
@@ -21,14 +22,14 @@ def content_embeddings(results: AlignedResults, skipped: Set[Key] | None = None)
     They cover the samples that both sides can read, without the `skipped` ones. By default, those are the pairs with a
     black image or a ruined base. Both are empty if either result has no embeddings.
     """
-    if not all(saved.embeddings_file(CONTENT[0]).is_file() for saved in (results.base, results.student)):
+    if not all(saved.embeddings_file(DINOV2_METRIC).is_file() for saved in (results.base, results.student)):
         return {}, {}
     skipped = results.skipped_pairs if skipped is None else skipped
     sides = []
     for saved, readable in zip((results.base, results.student), results.readable, strict=True):
         compared = set(map(key_of, chain.from_iterable(readable.values())))
         not_compared = set(map(key_of, saved.items)) - compared
-        sides.append(_without(load_embeddings(saved, CONTENT[0]), not_compared.union(skipped)))
+        sides.append(_without(load_embeddings(saved, DINOV2_METRIC), not_compared.union(skipped)))
     base, student = sides
     shared = [prompt for prompt in base if prompt in student]
     return {prompt: base[prompt] for prompt in shared}, {prompt: student[prompt] for prompt in shared}

@@ -18,13 +18,15 @@ def have_same_files(base: SavedResult, student: SavedResult) -> bool:
         return False
 
     pairs = [(row, student_rows[key]) for key, row in base_rows.items()]
-    if all(base_row.get("sha256") and row.get("sha256") for base_row, row in pairs):
-        return all(base_row["sha256"] == row["sha256"] for base_row, row in pairs)
-    for base_row, row in pairs:
-        measured_columns = (base_row.keys() & row.keys()) - {*LEADING_COLUMNS, "why", "sha256", "problems"}
-        if any(base_row[column] != row[column] for column in measured_columns):
+    if all(base_row.get("sha256") and student_row.get("sha256") for base_row, student_row in pairs):
+        return all(base_row["sha256"] == student_row["sha256"] for base_row, student_row in pairs)
+
+    for base_row, student_row in pairs:
+        # The columns that name or describe a sample, and do not measure it, may differ.
+        measured_columns = (base_row.keys() & student_row.keys()) - {*LEADING_COLUMNS, "why", "sha256", "problems"}
+        if any(base_row[column] != student_row[column] for column in measured_columns):
             return False
-    return base.prompts == student.prompts
+    return base.prompts == student.prompts  # the rows of prompts.csv, with values such as diversity
 
 
 def is_same_model(base: SavedResult, student: SavedResult) -> bool:

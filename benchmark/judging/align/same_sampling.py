@@ -24,8 +24,8 @@ from .aligned_results import AlignedResults
 from .pair_checks import not_comparable
 
 #: The settings that two results must share: the name in messages -> the section and the key in generation.json. A
-#: setting that one result does not record is skipped, which leaves the later checks on the rows of items.csv. The batch
-#: size is not listed, because it only changes the last digits of samples.
+#: setting is skipped if one result does not record it, as with another tool's samples. The batch size is not listed,
+#: because it only changes the last digits of samples.
 SETTINGS = {
     "suite version": ("suite", "version"),
     "prompt domain": ("prompts", "domain"),
@@ -82,8 +82,8 @@ def _has_only_images(saved: SavedResult) -> bool:
 def check_prompt_files(base: SavedResult, student: SavedResult, student_texts: Mapping[str, str]) -> None:
     """Check that two files of prompts differ only in what changes no prompt, such as a comment. `student_texts` has the
     student's prompts by id."""
-    checksums = base.result.made.prompts.sha256, student.result.made.prompts.sha256
-    if not all(checksums) or checksums[0] == checksums[1]:
+    base_checksum, student_checksum = base.result.made.prompts.sha256, student.result.made.prompts.sha256
+    if not (base_checksum and student_checksum) or base_checksum == student_checksum:  # no two files, or the same one
         return
     base_texts = base.first("prompt")
     for key, text in student_texts.items():
@@ -104,8 +104,9 @@ def check_prompt_texts(base: SavedResult, student: SavedResult) -> None:
 def check_averaged_formats(results: AlignedResults, by_prompt: bool) -> None:
     """Check that the two results' means are over samples of the same sizes and frame rates.
 
-    A comparison `by_prompt` checks each pair's format anyway. So it skips this check where mixed formats are expected:
-    if a result has left an odd sample out of its means, or if other tools made the samples of both results.
+    The usual comparison is `by_prompt`, and checks each pair's format anyway. So it skips this check where mixed
+    formats are expected: if a result has left a sample of an odd size out of its means, or if other tools made the
+    samples of both results. A table of several models is not `by_prompt`. It prints the means, and is always checked.
     """
     base, student = results.base, results.student
     has_odd_samples = not all(map(base.averaged, base.items)) or not all(map(student.averaged, student.items))

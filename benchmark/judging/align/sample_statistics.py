@@ -10,10 +10,7 @@ from pdmd.io.strict import ANY
 from ...artefacts.detectors import Samples, blank, newly_pure_noise
 from ...metrics.diversity.pictures_alike import nearest
 from ...metrics.quality.sharpness import MIN_SHARPNESS
-from ...metrics.table import (
-    PICTURES_ALIKE,
-    SHARPNESS,
-)
+from ...metrics.table import PICTURES_ALIKE, SHARPNESS
 from ...results.saved import key_of
 from ...results.values import prompt_means
 from .aligned_results import AlignedResults
@@ -27,14 +24,16 @@ def statistic_by_prompt(
     """Return each prompt's mean of a column, first for the base and then for the student.
 
     The pairs with a black image or a ruined base are skipped. With `corrects_noise`, a sample of pure noise gets the
-    worst value of sharpness and of `pictures_alike`.
+    worst value of sharpness and of `pictures_alike`. That is only turned off to record how much this rule changes.
     """
     means = []
     for samples in results.samples:
         is_counted = np.array([key_of(row) not in results.skipped_pairs for row in samples.rows], bool)
         keys = [key_of(row) for row in compress(samples.rows, is_counted)]
-        by_sample = zip(keys, _numbers(samples, column, is_counted, corrects_noise).tolist(), strict=True)
-        means.append(prompt_means({key: value for key, value in by_sample if value in ANY}))  # ANY excludes NaN
+        numbers = _numbers(samples, column, is_counted, corrects_noise).tolist()
+        # An empty cell reads as NaN, which is outside the range ANY of finite numbers.
+        by_sample = {key: number for key, number in zip(keys, numbers, strict=True) if number in ANY}
+        means.append(prompt_means(by_sample))
     return means[0], means[1]
 
 

@@ -86,7 +86,8 @@ def _without_too_fast(paired: PairedValues, results: AlignedResults) -> PairedVa
         return paired
     # Each side's motion (n,) if its subject's area moved at the highest speed that DIS can follow
     top_speed = FASTEST_FOR_DIS * _short_side(paired, results)
-    base_limit, student_limit = top_speed * column_by_prompt(paired, results, AREA)
+    base_area, student_area = column_by_prompt(paired, results, AREA)  # the subject's share of the frame
+    base_limit, student_limit = top_speed * base_area, top_speed * student_area
     is_too_fast = (paired.base > base_limit) & (paired.student > student_limit)
     if (~is_too_fast).sum() < MIN_PROMPTS:
         return paired
@@ -108,6 +109,7 @@ def _across_the_camera(paired: PairedValues, results: AlignedResults) -> PairedV
     # Each of these arrays is (2, n), with the rows BASE and STUDENT.
     motion = np.stack([paired.base, paired.student])
     across = column_by_prompt(paired, results, ACROSS)  # the part of `motion` at right angles to the camera's move
+    # The camera's flow at the subject is stored without its signs, so a pan to the left equals a pan to the right.
     camera_x, camera_y = column_by_prompt(paired, results, CAMERA_X), column_by_prompt(paired, results, CAMERA_Y)
     camera_speed = np.hypot(camera_x, camera_y)
 

@@ -31,17 +31,12 @@ def gaps_in(
     """
     problems: list[str] = []
     notes: list[str] = []
-    is_user_metric = results.student.record(metric).defined_by == "option"
 
-    # 1. Where gaps are expected, a value that both sides lack gets only a note.
-    by_other_tools = results.base.is_from_another_tool and results.student.is_from_another_tool
-    may_skip_samples = by_other_tools or is_user_metric or spec(metric).needs_prompt
-    missing_in_both = base.missing.keys() & student.missing.keys() if may_skip_samples else set()
+    missing_in_both = base.missing.keys() & student.missing.keys() if _may_skip_samples(results, metric) else set()
     if missing_in_both:
         reasons = [why for key, why in base.missing.items() if key in missing_in_both]
         notes.append(f"no value on either side for {len(missing_in_both)}: {listed(reasons, '; ')}")
 
-    # 2. Each side's own gaps
     for side, saved, values in (("base", results.base, base), ("student", results.student, student)):
         problems += [f"{side}: {text}" for text in values.problems.values()]
         rows = saved.rows(metric)  # a row for each sample, or for a metric such as diversity, for each prompt
@@ -51,25 +46,37 @@ def gaps_in(
         missing = {key: why for key, why in values.missing.items() if key not in missing_in_both}
         if not missing:
             continue
-        if is_user_metric:
-            allowed_share = 1.0 if side == "base" else MAX_DAMAGED_SHARE
-        else:
-            allowed_share = MAX_DAMAGED_SHARE if saved.is_from_another_tool else 0.0
         lost = sum(_lost_samples(results, saved, key) for key in missing)
         text = f"{side}: no value for {len(missing)} of {len(rows)} {'samples' if is_per_sample else 'prompts'}: "
         reasons = list(missing.values())
-        if lost > allowed_share * len(saved.items):
+        if lost > _allowed_share(results, side, metric) * len(saved.items):
             problems.append(text + reasons[0])
         else:
             notes.append(text + listed(reasons, "; "))
 
-    # 3. Pairs of different formats, which only other tools' samples may have
+    # A pair of different sizes or frame rates is a gap too, which only another tool's samples may have.
     other_formats = [results.format_mismatches[prompt] for prompt in shared if prompt in results.format_mismatches]
     if not (results.base.is_from_another_tool or results.student.is_from_another_tool):
         problems += other_formats
-    if not problems and len(other_formats) == len(shared):
+    no_prompt_remains = len(other_formats) == len(shared)
+    if no_prompt_remains and not problems:
         problems.append("no prompt has it on both sides")
-    return listed(problems, "; ") if problems else None, notes
+    problem = listed(problems, "; ") if problems else None
+    return problem, notes
+
+
+def _may_skip_samples(results: AlignedResults, metric: str) -> bool:
+    """Return whether the metric may well not suit some samples, so that a value which both sides lack is harmless."""
+    by_other_tools = results.base.is_from_another_tool and results.student.is_from_another_tool
+    return by_other_tools or results.student.record(metric).defined_by == "option" or spec(metric).needs_prompt
+
+
+def _allowed_share(results: AlignedResults, side: str, metric: str) -> float:
+    """Return the share of a side's samples that may lack their value, by the table at the top of this file."""
+    if results.student.record(metric).defined_by == "option":  # a user's metric, from --metric
+        return 1.0 if side == "base" else MAX_DAMAGED_SHARE
+    saved = results.base if side == "base" else results.student
+    return MAX_DAMAGED_SHARE if saved.is_from_another_tool else 0.0
 
 
 def _lost_samples(results: AlignedResults, saved: SavedResult, key: Key) -> int:
@@ -82,7 +89,7 @@ def _lost_samples(results: AlignedResults, saved: SavedResult, key: Key) -> int:
     - If one of them is unreadable, none counts. The count of missing samples has the student's unreadable samples, and
       not_judged.py has the base's.
     """
-    prompt, seed = key
+    prompt, seed = key  # the seed is "" for a value of the whole prompt
     other = results.student if saved is results.base else results.base
     prompt_rows = saved.by_prompt.get(prompt, ())
     if len(prompt_rows) < len(other.by_prompt.get(prompt, ())):

@@ -1,11 +1,13 @@
 """The first step of a comparison: reads two results, and lines up each metric's values prompt by prompt.
 
-`align` returns an `Aligned`, which is all that judge.py needs. The steps are in `align_saved`:
+`align` returns an `Aligned`, which is all that judge.py needs. `align_saved` has the steps.
 
-1. Pair the samples of the base and the student, and refuse results that did not measure the same thing.
-2. Pair each metric's values. The metrics of motion are then corrected (motion_values.py). For an interval over seeds,
-   this step is repeated for single clips.
-3. Write the notes that tell the user how the samples were paired, and which were left out (notes.py).
+The base may be a baseline that `pdmd compare --accept` has stored (compare/accept.py). The student is then lined up
+with the project's first baseline too, so that small losses cannot add up unnoticed. A baseline's folder has:
+
+    BASELINE/result.json    today's baseline, which is the base
+    BASELINE/first/         the first baseline; absent while today's baseline is itself the first
+    BASELINE/earlier/NAME/  each other baseline that has been replaced
 """
 
 from collections.abc import Sequence
@@ -19,24 +21,26 @@ from ...results.saved import FIRST_BASELINE, SavedResult, locate, read_saved
 from ..paired_values import PairedValues
 from .aligned_results import AlignedResults
 from .comparable import check_comparable
-from .corrected_values import notes_on_moved_figures
-from .measure_again import NO_OPTIONS, NetworkOptions, with_same_versions
+from .measure_again import NO_OPTIONS, NetworkOptions, measure_outdated_again
 from .motion_values import values_by_clip, with_motion_corrected
-from .notes import background_of, notes_on
+from .notes import notes_and_background
 from .pair_metrics import pair_all
 from .same_measuring import check_measuring
 
 
-def align(baseline: Path, new: Path, same_noise: bool = True, options: NetworkOptions = NO_OPTIONS) -> Aligned:
-    """Read and line up the results of the base (`baseline`) and the student (`new`).
+def align(
+    base_path: Path, student_path: Path, same_noise: bool = True, options: NetworkOptions = NO_OPTIONS
+) -> Aligned:
+    """Read and line up the results of the base and the student. Each path is a result.json or its folder.
 
-    Each path is a result.json or its folder. With `same_noise`, both must have been sampled with the same seeds. The
-    `options` only matter if samples have to be measured again (measure_again.py).
+    `same_noise` demands that both models started from the same noise, that is, with the same seeds. The user turns it
+    off with --other-noise. The `options` say which networks are waived, and where to find the others.
 
     Raises UserError if a result is incomplete, or if the two cannot be compared.
     """
-    base, student = read_saved(baseline), read_saved(new)
-    return with_first_baseline(align_saved(base, student, same_noise, options=options), student, options)
+    base, student = read_saved(base_path), read_saved(student_path)
+    aligned = align_saved(base, student, same_noise, options=options)
+    return with_first_baseline(aligned, student, options)
 
 
 @dataclass(frozen=True)
@@ -67,41 +71,51 @@ def align_saved(
 ) -> Aligned:
     """Line up two results that are already loaded. Raises UserError if they cannot be compared.
 
-    Turn `by_prompt` off to compare the two results' means instead of single prompts. The means must then be over
-    samples of the same size and frame rate.
+    `by_prompt` is off only for a table of several models (`judge_all`), which prints the results' stored means side by
+    side. That adds one demand: those means must be over samples of the same size and frame rate.
     """
-    results = replace(check_comparable(base, student, same_noise, by_prompt), waived_networks=options.waived)
-    results = with_same_versions(results, options)
-    check_measuring(results.base, results.student)  # also what has just been measured again
-    all_values, noise_notes = with_motion_corrected(pair_all(results), results)
-    if results.is_over_seeds:
+    results = check_comparable(base, student, same_noise, by_prompt)
+    results = replace(results, waived_networks=options.waived)
+    results = measure_outdated_again(results, options)  # slow, but only if a metric's two versions differ
+    check_measuring(results.base, results.student)  # once more, for the values that have just been measured
+
+    all_values = pair_all(results)
+    all_values, grain_notes = with_motion_corrected(all_values, results)
+    if results.is_over_seeds:  # such a confidence interval needs each clip's value, and not only each prompt's mean
         clips = values_by_clip(results, [values.metric for values in all_values if not values.problem])
         all_values = [replace(values, clips=clips.get(values.metric)) for values in all_values]
 
-    notes, background = list(notes_on(results, all_values)), [*noise_notes, *background_of(results, all_values)]
-    # A correction that has moved a figure far gets a longer note, with the uncorrected figure, in place of its own.
-    longer_notes = notes_on_moved_figures(all_values)
-    notes = [note for note in notes if note not in longer_notes]
-    background = [note for note in background if note not in longer_notes] + [*longer_notes.values()]
+    notes, background = notes_and_background(results, all_values, grain_notes)
     return Aligned(results, all_values, notes, background)
 
 
 def with_first_baseline(aligned: Aligned, student: SavedResult, options: NetworkOptions) -> Aligned:
-    """Return `aligned` with its field `first` filled in, if the base keeps a first baseline or should keep one. The
-    first baseline may have other seeds, since the user may have accepted a result with --other-noise."""
-    first = first_of(aligned.results.base)
-    if first is None:
+    """Return `aligned` with its field `first` filled in, if the base has a first baseline.
+
+    `student` is the result as it was read, since pairing with the base may have renamed the samples in `aligned`.
+    """
+    folder = first_of(aligned.results.base)
+    if folder is None:
         return aligned
     try:
-        return replace(aligned, first=align_saved(read_saved(first), student, same_noise=False, options=options))
+        # The seeds may have changed since the first baseline, if the user accepted a result with --other-noise.
+        against_first = align_saved(read_saved(folder), student, same_noise=False, options=options)
     except UserError as error:
         return replace(aligned, first=str(error))
+    return replace(aligned, first=against_first)
 
 
-def first_of(baseline: SavedResult) -> Path | None:
-    """Return the folder in which a baseline keeps the first baseline, or None if it keeps none. If its history says
-    that it keeps one, the folder is returned even if it is gone."""
-    folder = baseline.path.parent
-    is_superseded = folder.name == FIRST_BASELINE or is_set_aside(folder.parent)  # its own first/ has not moved with it
-    should_exist = baseline.result.keeps_first_baseline and not is_superseded
-    return folder / FIRST_BASELINE if should_exist or locate(folder / FIRST_BASELINE).is_file() else None
+def first_of(base: SavedResult) -> Path | None:
+    """Return the folder first/ beside a result, or None if the result has no first baseline.
+
+    A baseline's result.json records whether it has a first/ (`keeps_first_baseline`). If that folder has been deleted,
+    it is returned all the same, so that reading it fails and the user is told.
+    """
+    folder = base.path.parent
+    first_folder = folder / FIRST_BASELINE
+    if locate(first_folder).is_file():
+        return first_folder
+    # A replaced baseline was moved into first/ or earlier/NAME/ without its own first/, so its record no longer holds.
+    is_in_earlier = is_set_aside(folder.parent)
+    was_replaced = folder.name == FIRST_BASELINE or is_in_earlier
+    return first_folder if base.result.keeps_first_baseline and not was_replaced else None
