@@ -3,6 +3,7 @@
 import hashlib
 import os
 from collections.abc import Callable
+from dataclasses import replace
 from pathlib import Path
 
 import numpy as np
@@ -11,6 +12,7 @@ import torch
 from safetensors.torch import save_file
 
 from pdmd.benchmark.judging.align import added_noise
+from pdmd.benchmark.metrics.table import spec
 from pdmd.benchmark.render.formats.embedded_media import clip_preview
 from pdmd.benchmark.samples.manifest import Sample
 from pdmd.benchmark.samples.preview import preview_of
@@ -184,3 +186,17 @@ def test_the_flow_with_added_noise_is_that_of_an_empty_cache(tmp_path, monkeypat
         assert (measured, estimators[1].calls) == ([measured[2]] * 3, 0)
         flows.add(measured[2])
     assert len(flows) == len(inputs)
+
+
+def test_a_new_version_of_the_flow_is_measured_again_with_added_noise(tmp_path, monkeypatch):
+    """Otherwise a clip's flow by the old formula would be compared with its partner's by the new one."""
+    write_clip(tmp_path / "clip.mkv", 0)
+    monkeypatch.setenv("PDMD_CACHE", str(tmp_path / "cache"))
+    was_measured = []
+    for version in 1, 1, 2:
+        flow_spec = replace(spec("optical_flow"), version=version)
+        monkeypatch.setattr(added_noise, "spec", {"optical_flow": flow_spec}.get)
+        estimator = Network(0)
+        added_noise.measure_with_noise("optical_flow", tmp_path / "clip.mkv", (48, 32), 1.0, estimator)
+        was_measured.append(estimator.calls > 0)
+    assert was_measured == [True, False, True]

@@ -33,8 +33,7 @@ def measure_with_noise(metric: str, path: Path, size: Size, noise: float, estima
 
     Raises OSError or UserError if the flow cannot be measured.
     """
-    versions = {} if metric == FLOW else {metric: spec(metric).version}
-    scores = cache.ScoreCache({"flow": estimator.provenance(), "noise": noise}, versions)
+    scores = cache.ScoreCache({"flow": estimator.provenance(), "noise": noise}, versions={metric: spec(metric).version})
     cache_file = scores.named([digest(path), size], {path: file_state(path)})
     if cached := cache.read(cache_file):
         return float(cached["flow"])  # the entry has this name for either metric
