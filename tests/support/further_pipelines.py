@@ -3,6 +3,7 @@
 `python -m tests.scripts.pipeline_survey` samples and trains each of them. Not all can be teachers.
 """
 
+import tempfile
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -380,7 +381,7 @@ def kolors() -> Built:
     for name, weight in encoder.named_parameters():
         if "layernorm" in name:  # the class leaves these weights uninitialised
             weight.data.fill_(1)
-    prefix = Path("kolors-tokenizer").resolve()
+    prefix = Path(tempfile.mkdtemp(), "tokenizer")  # the tokenizer reads this file again when it is saved
     SentencePieceTrainer.train(
         sentence_iterator=iter(tiny.PROMPTS), model_prefix=str(prefix), model_type="char", minloglevel=2
     )

@@ -135,7 +135,7 @@ def _refuse_or_log(file: UserFile, clashes: Mapping[str, Path]) -> None:
         if name.partition(".")[0] in reached:
             raise UserError(
                 f"two modules are called {name}: {path} needs {needed}, but would get {wrong}; rename one of them, "
-                "or for two models, run one pdmd bench for each model, into the same --out"
+                "or for two models, run pdmd bench for each with its own --out, and judge the results with pdmd compare"
             )
         log_once_per_command(
             f"two modules are called {name}: an import of {needed} would get {wrong} instead. {path} does not "

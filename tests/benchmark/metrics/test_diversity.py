@@ -9,6 +9,7 @@ from pathlib import Path
 import numpy as np
 import pandas as pd
 import pytest
+from scipy.stats import gmean
 
 import pdmd
 from pdmd import media
@@ -99,8 +100,10 @@ def test_every_file_is_there_and_the_numbers_agree(ran) -> None:
 
 
 def test_the_report_has_the_means_and_the_prompts_from_least_to_most_diverse(ran) -> None:
-    made, text = schema.load(ran / "result.json"), (ran / "report.md").read_text()
-    assert all(f"| {figure(metric.value)} |" in text for metric in made.metrics)
+    means = {metric.name: metric.value for metric in schema.load(ran / "result.json").metrics}
+    means["sharpness"] = gmean(pd.read_csv(ran / "items.csv").groupby("id")["sharpness"].mean())
+    text = (ran / "report.md").read_text()
+    assert all(f"| {figure(mean)} |" in text for mean in means.values())
     (caption,) = [line for line in text.splitlines() if "](seeds.png)" in line]
     assert "LPIPS" in caption
     picture, lpips = media.read_video(ran / "seeds.png").frames[0], pd.read_csv(ran / "prompts.csv")["lpips"]
