@@ -11,8 +11,9 @@ from dataclasses import dataclass, replace
 
 from pdmd.errors import UserError, warn_once
 
+from .artefacts.faults import MISSING
 from .judging.align.measure_again import NO_OPTIONS, NetworkOptions
-from .judging.align.values import Aligned, align_saved, with_first_baseline
+from .judging.align.values import Aligned, align_saved, with_first_baseline, with_values
 from .judging.camera import camera_change, without_blame_for_camera
 from .judging.caveats import caveats_of, turned_off_gates
 from .judging.changes import changes_of
@@ -24,6 +25,7 @@ from .judging.counts.missing_samples import check_missing
 from .judging.distributions import coverage_of, distance_to_base
 from .judging.evidence import Check, MeasuredGate, TooEarly, UnmeasuredGate, gate_check
 from .judging.first_baseline import gates_for_first_baseline, with_checks_against_first, without_first
+from .judging.further_seeds import check_further_seeds, further_seeds
 from .judging.gate_files import Gates, default_gates, for_small_frames, gates_in
 from .judging.gate_fit import fitted_gates, gates_for, unjudged_gates
 from .judging.gates import decide, decide_speed
@@ -146,6 +148,10 @@ def _judge_by(aligned: Aligned, gates: Gates) -> Comparison:
     comparison = replace(comparison, checks=(*comparison.checks, *gaps))
     if round and round.is_early and comparison.passed:  # the other prompts may still show a fault
         comparison = replace(comparison, checks=(*comparison.checks, TOO_EARLY))
+    further = further_seeds(aligned.results)
+    if further and comparison.passed and not gates.allows(MISSING):
+        doubts = check_further_seeds(aligned.results, apply_rules(with_values(further), gates))
+        comparison = replace(comparison, checks=(*comparison.checks, *doubts))
     return comparison
 
 

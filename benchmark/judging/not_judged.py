@@ -121,7 +121,7 @@ def _unreadable_in_base(results: AlignedResults) -> Iterator[Check]:
 
 def _samples_without_partner(results: AlignedResults) -> Iterator[Check]:
     """Yield a check if the base lacks the prompts of more than a few files that another tool has made for the student.
-    They may be the student's only bad samples, or its newest. Further seeds of the base's prompts do not count."""
+    They may be the student's only bad samples, or its newest. further_seeds.py does the same for seeds."""
     if not results.student.is_from_another_tool:
         return
     _, student = results.rows

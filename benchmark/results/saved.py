@@ -260,7 +260,11 @@ class SavedResult:
         kept = set[Key]()
         for rows in self.by_prompt.values():
             kept.update(map(key_of, rows[:count]))
-        return replace(self, items=[row for row in self.items if key_of(row) in kept], stored=self.stored or self)
+        return self.with_keys(kept)
+
+    def with_keys(self, keys: Collection[Key]) -> SavedResult:
+        """Return this result with only the samples that have these keys. Its means stay those of all."""
+        return replace(self, items=[row for row in self.items if key_of(row) in keys], stored=self.stored or self)
 
     def rows(self, metric: str) -> Sequence[Mapping[str, str]]:
         """Return the rows that hold a metric: those of prompts.csv if it has the column, or else those of items.csv."""

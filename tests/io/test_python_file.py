@@ -108,7 +108,7 @@ def test_two_files_with_different_modules_of_one_name_are_refused(how, tmp_path,
     name = f"engine_{how}"
     assert function_in(repository(tmp_path / "base", IMPORTS[how], 3, name), "make")
     assert function_in(repository(tmp_path / "copy", IMPORTS[how], 3, name), "make")
-    with pytest.raises(UserError, match=f"two modules are called {name}: .* into the same --out") as refusal:
+    with pytest.raises(UserError, match=f"two modules are called {name}: .* with its own --out") as refusal:
         function_in(repository(tmp_path / "fast", IMPORTS[how], 0, name), "make")
     assert f"fast/{name}" in str(refusal.value)
     assert f"base/{name}" in str(refusal.value) or f"copy/{name}" in str(refusal.value)

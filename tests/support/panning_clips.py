@@ -23,8 +23,8 @@ def picture(seed: int) -> np.ndarray:
     return cv2.resize(coarse, (72, 64), interpolation=cv2.INTER_CUBIC)
 
 
-def pan(seed: int, frames: int = 4) -> np.ndarray:
-    return np.stack([np.roll(picture(seed), 2 * frame, axis=1) for frame in range(frames)])
+def pan(seed: int, frames: int = 4, speed: int = 2) -> np.ndarray:
+    return np.stack([np.roll(picture(seed), speed * frame, axis=1) for frame in range(frames)])
 
 
 def as_tensor(pixels: np.ndarray) -> torch.Tensor:

@@ -78,7 +78,11 @@ def align_saved(
     results = replace(results, waived_networks=options.waived)
     results = measure_outdated_again(results, options)  # slow, but only if a metric's two versions differ
     check_measuring(results.base, results.student)  # once more, for the values that have just been measured
+    return with_values(results)
 
+
+def with_values(results: AlignedResults) -> Aligned:
+    """Pair each metric's values, for two results that are known to be comparable."""
     all_values = pair_all(results)
     all_values, grain_notes = with_motion_corrected(all_values, results)
     if results.is_over_seeds:  # such a confidence interval needs each clip's value, and not only each prompt's mean
