@@ -80,6 +80,7 @@ def refusal(file: Path, frames: int = 5) -> str:
     ("column", "cells", "frames", "refused_cell"),
     [
         ("notes", ["approved by Anna", "too dark", "client wants it delivered as .mp4"], 5, ""),
+        ("notes", ["brighter than draft_v2.jpg", "client wants it delivered as .png"], 5, ""),
         ("notes", ["", "looks better than the old render.png"], 5, ""),
         ("notes", ["like the old render.png", "ok", "send it as .mp4"], 5, ""),
         ("pose", ["none", "b.png"], 5, "b.png"),

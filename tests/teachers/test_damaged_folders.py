@@ -87,12 +87,17 @@ def pickle_cut_short(model: Path) -> None:
     cut_short("transformer/diffusion_pytorch_model.bin", 0.5)(model)
 
 
-def added_tokens(model: Path) -> None:
+def added_tokens(model: Path, are_special: bool = False) -> None:
     """Add tokens up to the first that has no embedding."""
     tokenizer = transformers.AutoTokenizer.from_pretrained(model / "tokenizer")
     embeddings = transformers.AutoConfig.from_pretrained(model / "text_encoder").vocab_size
-    tokenizer.add_tokens([f"sks{number}" for number in range(len(tokenizer), embeddings + 1)])
+    tokenizer.add_tokens([f"sks{number}" for number in range(len(tokenizer), embeddings + 1)], are_special)
     tokenizer.save_pretrained(model / "tokenizer")
+
+
+def vocabulary_as_pointer(model: Path) -> None:
+    pointer = f"version https://git-lfs.github.com/spec/v1\noid sha256:{'ab' * 32}\nsize 791656\n"
+    (model / "tokenizer/tokenizer.json").write_text(pointer)
 
 
 def shards_of_bin(model: Path) -> None:
@@ -152,6 +157,8 @@ FAULTS = {
     "half of a pickle": ("wan2.1", pickle_cut_short, CUT_SHORT),
     "a token that T5 lacks": ("wan2.1", added_tokens, "embeddings; save the resized text_encoder"),
     "a token that Qwen lacks": ("z-image", added_tokens, "embeddings; save the resized text_encoder"),
+    "a special token that T5 lacks": ("wan2.1", lambda model: added_tokens(model, True), "save the resized"),
+    "a pointer for a vocabulary": ("wan2.1", vocabulary_as_pointer, "Git LFS"),
     "shards of .bin": ("wan2.1", shards_of_bin, "shards of .bin"),
     "adapter layers": ("wan2.1", adapter_layers, "layers of a LoRA adapter"),
     "an adapter beside the weights": ("wan2.1", adapter_beside_weights, "has a LoRA adapter"),

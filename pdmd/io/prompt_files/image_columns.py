@@ -164,10 +164,15 @@ def _files_in(rows: Sequence[Row], column: str, folder: Path) -> list[tuple[str,
     texts: list[tuple[str, str]] = []
     for where, row in rows:
         texts += [(where, text) for text in _texts_in(row.get(column))]
-    candidates = [(where, text) for where, text in texts if text.lower().endswith(ENDINGS)]
+    candidates = [(where, text) for where, text in texts if _ends_like_file(text)]
     if is_file_column(column) or len(candidates) == len(texts) > 1:
         return candidates
     return [(where, text) for where, text in candidates if " " not in text or os.path.isfile(typed_path(text, folder))]
+
+
+def _ends_like_file(text: str) -> bool:
+    """Return whether a text ends in the name of an image or a clip. The bare ending in "send it as .png" is no name."""
+    return text.lower().endswith(ENDINGS) and not text.rpartition(".")[0].endswith(" ")
 
 
 def _texts_in(cell: Any) -> list[str]:

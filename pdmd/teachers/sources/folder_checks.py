@@ -17,7 +17,7 @@ from typing import Any, NamedTuple
 
 from pdmd.errors import UserError, explained, without_logged_warnings
 from pdmd.io.checksums import file_state, json_sha256
-from pdmd.io.files import cache_folder, is_pointer, read_cached, write_cached
+from pdmd.io.files import cache_folder, is_pointer, read_cached, refuse_pointers, write_cached
 from pdmd.io.libraries.differences import todays_tokenizer_name
 from pdmd.io.libraries.requirements import LibraryError, missing_class
 from pdmd.io.network.hub import INDEX
@@ -152,8 +152,8 @@ def check_vocabulary_sizes(files: PipelineFolder) -> None:
 class _Tokenizer(NamedTuple):
     """What the checks need of a tokenizer. `last_token` is the id and the text of the last token of ordinary prompts.
 
-    Marks other than the padding do not count for that: Gemma 3's tokenizer has a mark for images, which its encoders
-    for text alone have no embedding for.
+    A mark with a role, other than the padding, does not count for that: Gemma 3's tokenizer has an `image_token`, which
+    its encoders for text alone have no embedding for. A trigger word such as <s0> has no role, and does count.
     """
 
     has_words: bool
@@ -163,8 +163,12 @@ class _Tokenizer(NamedTuple):
 
 def _tokenizer_of(files: PipelineFolder, part: str) -> _Tokenizer:
     folder = files.path / part
-    with explained(f"cannot load {folder}"):
-        return _read_tokenizer(folder, files.parts[part][1], file_state(folder))
+    try:
+        with explained(f"cannot load {folder}"):
+            return _read_tokenizer(folder, files.parts[part][1], file_state(folder))
+    except UserError:
+        refuse_pointers(folder.glob("*"))  # transformers would blame a missing package
+        raise
 
 
 @lru_cache(maxsize=64)
@@ -181,7 +185,8 @@ def _read_tokenizer(folder: Path, class_name: str, state: tuple[int, ...]) -> _T
     marks |= {token.content for token in tokenizer.added_tokens_decoder.values() if token.special}
     vocabulary = tokenizer.get_vocab()
     words = [token for token in vocabulary if token not in marks]
-    in_prompts = [token for token in (*words, tokenizer.pad_token) if token in vocabulary]
+    with_role = {mark for mark in tokenizer.special_tokens_map.values() if isinstance(mark, str)}
+    in_prompts = [token for token in vocabulary if token not in with_role or token == tokenizer.pad_token]
     return _Tokenizer(
         has_words=any(word.removeprefix(WORD_START)[:1].isalnum() for word in words),
         has_template=bool(getattr(part, "chat_template", None)),
