@@ -100,7 +100,7 @@ def test_the_manual_stays_short():
     """To make room, delete a whole passage. The website has one more page, for the commands."""
     words = {path.name: len(path.read_text(encoding="utf-8").split()) for path in MANUAL}
     assert len(words) < 20
-    assert sum(words.values()) <= 32_000
+    assert sum(words.values()) <= 30_000
     assert words["README.md"] <= 1000
 
 

@@ -17,7 +17,7 @@ from pdmd.benchmark.judging.gate_files import SMALL_FRAMES, Gate, default_gates
 from pdmd.benchmark.metrics.table import BUILT_IN, PROMPT_FIDELITY_METRICS, title
 from pdmd.benchmark.scoring.scorer import Scorer
 from pdmd.benchmark.suites import MIXTURE, SUITES, UNCONDITIONAL, Suite, load_prompts
-from pdmd.io.libraries.requirements import FEATURES, FLOORS
+from pdmd.io.libraries.requirements import FEATURES
 from pdmd.teachers.sources.public_students import PUBLIC_STUDENTS
 from pdmd.teachers.sources.published import PUBLISHED, WAN_NEGATIVE
 
@@ -211,15 +211,6 @@ def public_students() -> str:
     return table(["hub id", "kind", "sampled with"], rows)
 
 
-def lowest_versions() -> str:
-    """Return the table of the lowest version of each library, with two libraries in a row."""
-    cells = [[package, FLOORS[package]] for package in sorted(FLOORS)]
-    half = (len(cells) + 1) // 2
-    right_half = [*cells[half:], ["", ""]]
-    rows = [[*left, *right] for left, right in zip(cells[:half], right_half, strict=False)]
-    return table(["library", "lowest version"] * 2, rows)
-
-
 def newer_versions() -> str:
     """Return the table of the features that need more than the lowest versions."""
     rows = []
@@ -242,7 +233,6 @@ TABLES: dict[str, Callable[[], str]] = {
     "published names": published_names,
     "published sampling": published_sampling,
     "public students": public_students,
-    "lowest versions": lowest_versions,
     "newer versions": newer_versions,
 }
 
