@@ -2,6 +2,13 @@
 
 The optical flow of a clip comes from its camera and from its subjects. The reports use the camera's change to say which
 of them has lost the motion. It affects a gate in one case only, which is `without_blame_for_camera`.
+
+Three limits answer three questions. The first two never fall below FLOW_FLOOR, the least flow that counts as motion:
+
+    field          question                                               limit
+    matters        is the camera a fair part of either side's flow?       CAMERA_SHARE, a fifth
+    is_base_still  is the base's camera too slow to show a ratio to it?   VISIBLE_SHARE, a tenth
+    differs        does the student's camera clearly move less, or more?  CLEAR_FACTOR
 """
 
 from collections.abc import Sequence
@@ -36,8 +43,8 @@ GateOutcome = MeasuredGate | UnmeasuredGate
 def camera_change(aligned: Aligned, level: float) -> CameraChange | None:
     """Return how the camera's mean flow has changed, or None unless both results have measured it."""
     results = aligned.results
-    # The camera is measured together with the subjects, so their metric tells the estimator. BACKS_UP gives that
-    # estimator's flow, such as "optical_flow_dis" for "subject_motion_dis".
+    # The camera is measured together with the subjects, so their metric tells the estimator. BACKS_UP maps the
+    # subjects' metric to the flow of the same estimator: {"subject_motion_dis": "optical_flow_dis", ...}.
     flow_metric = next((flow for name, flow in BACKS_UP.items() if results.is_subject_motion(name)), None)
     base_by_prompt, student_by_prompt = statistic_by_prompt(results, CAMERA)
     ids = [prompt for prompt in base_by_prompt if prompt in student_by_prompt]
@@ -47,19 +54,20 @@ def camera_change(aligned: Aligned, level: float) -> CameraChange | None:
     student_values = np.array([student_by_prompt[prompt] for prompt in ids])
     cameras = RatioOfMeans(base_values, student_values)
 
-    # The mean flows in pixels a frame: first the cameras' parts, and then the whole flows.
+    # The mean flows in pixels a frame: first the cameras' parts, and then the whole flows. A camera has no better
+    # direction, so "higher" only says that the base is first, and that a slower camera is a positive loss.
     base_camera, student_camera = cameras.averages("higher")
     measured_means = {values.metric: values.measured_means for values in aligned.values}
     base_flow, student_flow = measured_means.get(flow_metric) or (0.0, 0.0)  # 0 if the flow cannot be compared
     matters_in_base = base_camera > max(FLOW_FLOOR, CAMERA_SHARE * base_flow)
     matters_in_student = student_camera > max(FLOW_FLOOR, CAMERA_SHARE * student_flow)
 
-    # A camera looks still below FLOW_FLOOR, or if it has only VISIBLE_SHARE, a tenth, of the motion beside it.
+    # The base's camera looks still beside ten times its motion, whether in its own clips or in the student's camera.
     is_base_still = base_camera <= max(FLOW_FLOOR, VISIBLE_SHARE * max(base_flow, student_camera))
     interval = None
     if is_base_still:
-        # The ratio to a still camera is arbitrary, so no interval is shown. With a floor under both cameras,
-        # `differs_clearly` can still tell whether the student's camera has begun to move.
+        # The ratio to a still camera is arbitrary, so no interval is shown. From here on, only `differs_clearly` reads
+        # `cameras`. With a floor under both sides, it can still tell whether the student's camera has begun to move.
         floor = max(FLOW_FLOOR, VISIBLE_SHARE * max(base_camera, student_camera))
         cameras = RatioOfMeans(np.maximum(base_values, floor), np.maximum(student_values, floor))
     elif len(ids) >= MIN_PROMPTS:
@@ -70,9 +78,9 @@ def camera_change(aligned: Aligned, level: float) -> CameraChange | None:
         n=len(ids),
         change=student_camera / max(base_camera, FLOW_FLOOR) - 1,
         interval=interval,
-        stopped=0,
+        stopped=0,  # prompts that have lost all motion are only counted for the optical flow
         basis=Basis.MEAN,
-        status="",
+        status="",  # no gate judges the camera
         base=base_camera,
         student=student_camera,
         metric=name_by_dis(CAMERA_MOTION) if parse_name(flow_metric).is_by_dis else CAMERA_MOTION,
@@ -120,7 +128,10 @@ def without_blame_for_camera(outcomes: Sequence[GateOutcome], camera: CameraChan
 
 
 def differs_clearly(ratio: Difference, level: float) -> bool:
-    """Return whether two sides differ by more than CLEAR_FACTOR, and by more than chance."""
+    """Return whether two sides differ by more than CLEAR_FACTOR, and by more than chance.
+
+    `ratio` is a scale whose `loss` is the share that is lost, such as RatioOfMeans. Every scale is a `Difference`.
+    """
     student_over_base = 1 - ratio.loss
     if ratio.n < MIN_PROMPTS or 1 / CLEAR_FACTOR < student_over_base < CLEAR_FACTOR:
         return False

@@ -102,11 +102,12 @@ def default_gates(suite: str) -> Gates:
         raise UserError(f"no default gates for the suite {suite!r} (only for {names}); use --gates FILE")
     gates = parse_gates(DEFAULT_FILES.joinpath(f"{suite}.toml").read_bytes(), f"default ({suite}.toml)")
     # Most default files say extends = "none". The others extend the suite before the hyphen: motion-i2v extends motion.
+    # `extended` checks the suite's name, so the file takes its parent's name for the merge.
     if gates.includes_defaults:
         parent = suite.partition("-")[0]
         merged = extended(replace(gates, suite=parent), parent, measured=())
         gates = replace(merged, suite=suite)
-    return replace(gates, includes_defaults=True, content={})
+    return replace(gates, includes_defaults=True, content={})  # without `content`, no gate counts as the user's choice
 
 
 def _suites_with_gates() -> list[str]:
@@ -300,6 +301,7 @@ def _users_gate(metric: str, default: Gate | None, gates: Gates, measured: Colle
 
     names = for_each_estimator(metric)
     base_has_either = any(name in measured for name in names)
+    # If both names were required, the estimator that has not measured the results would always lack its values.
     if len(names) > 1 and (base_has_either or metric not in gates.user_settings):
         keys["optional"] = True
     return replace(default, **keys) if default else Gate(metric, **keys)

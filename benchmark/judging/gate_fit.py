@@ -79,7 +79,10 @@ def _refuse_missing_metrics(gates: Gates, results: AlignedResults, measured: set
 
 
 def _refuse_bad_margins(gates: Gates, results: AlignedResults, measured: set[str]) -> None:
-    """Raise UserError for a margin that is out of range, both by the results' records and by today's spec."""
+    """Raise UserError for a margin that is out of range, both by the results' records and by today's spec.
+
+    The records count because the script that defined a metric may be absent from this comparison.
+    """
     user_metrics = custom_names(results.base.result, results.student.result)
     for gate in gates.asked_for:
         if gate.quantity in user_metrics and gate.metric not in measured:
@@ -89,6 +92,7 @@ def _refuse_bad_margins(gates: Gates, results: AlignedResults, measured: set[str
 
 
 def _refuse_if_all_are_skipped(gates: Gates, measured: set[str]) -> None:
+    """Raise UserError if no gate has a metric, since the verdict would then rest on the counts alone."""
     names = [gate.metric for gate in gates.asked_for]
     if names and measured.isdisjoint(names):
         raise UserError(
@@ -131,6 +135,7 @@ def unjudged_gates(gates: Gates, aligned: Aligned) -> dict[str, str]:
         # The student could have been measured like the base, but was not. That must not get it past an optional gate.
         was_dropped = comparability.cause is Cause.DROPPED
 
+        # Each branch fails the gate, and only the reason differs. A gate without values that fits none is skipped.
         if lacks_required_values and results.is_subject_motion(name):  # the base's clips have no subject
             reasons[name] = results.why_unpaired(name)
         elif why_incomparable := results.why_incomparable(name):  # such as a user's metric with different code

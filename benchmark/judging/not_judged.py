@@ -37,7 +37,7 @@ ACCEPT = "--accept --allow-undecided --reason upgrade"  # the options that renew
 def check_not_judged(results: AlignedResults, gates: Gates, outcomes: Sequence[Outcome]) -> list[Check]:
     """Return a check for each gap that rules out a pass. `outcomes` are what the `gates` have decided."""
     checks = [*_stale_results(results), *check_networks(results, gates), *_other_versions(results, gates)]
-    if not gates.allows(MISSING):
+    if not gates.allows(MISSING):  # a user who accepts missing samples also accepts samples without a usable partner
         checks += _unreadable_in_base(results)
         checks += _samples_without_partner(results)
     if gates.includes_defaults:  # with extends = "none", the user has chosen what is judged
@@ -57,11 +57,13 @@ def check_lost_parts(results: AlignedResults, gates: Gates) -> Iterator[Check]:
             losses.append(f"the {side}'s items.csv has lost rows")
     for gate in gates.gates:
         comparability = results.comparability(gate.metric)
-        # Two results may have been archived without their embeddings, but a baseline has to keep its own.
+        # Lost values matter if the other side still has its own, since the gate could have been judged. If neither
+        # side has any, both may have been archived without their embeddings. That is accepted, unless the base is a
+        # project's baseline, which has to keep all its files.
         matters = results.base.has(gate.metric) or results.student.has(gate.metric) or results.base.result.is_baseline
         if comparability.is_lost and matters:
             losses.append(comparability.reason)
-    for loss in dict.fromkeys(losses):
+    for loss in dict.fromkeys(losses):  # several metrics may have lost the same file
         advice = "restore that file, as from version control, or measure the model again"
         yield Check(LOST_FILE, UNDECIDED, loss, evidence=LostPart(advice))
 
@@ -82,7 +84,7 @@ def _other_versions(results: AlignedResults, gates: Gates) -> Iterator[Check]:
     """
     needed = {STATISTICS, *(gate.metric for gate in gates.gates)}  # artefacts are counted from the STATISTICS
     names = [name for name in results.other_versions if name in needed]
-    if not names or results.same_files:
+    if not names or results.same_files:  # equal files would get equal values in any version, so no loss is hidden
         return
     outdated, steps = [], []
     for side, saved in ("base", results.base), ("student", results.student):
@@ -138,8 +140,9 @@ def _diversity_without_seeds(results: AlignedResults, gates: Gates, outcomes: Se
     `pdmd compare` also falls back to that suite for any two folders of images, whose quality it can still judge.
     """
     student = results.student
-    if student.result.suite != DIVERSITY.name or results.has_seeds or results.same_files:
+    if student.result.suite != DIVERSITY.name or results.has_seeds or results.same_files:  # equal files lose nothing
         return
+    # Here a gate only counts if it has really compared values between seeds, and so has `losses`.
     if any(compares_seeds(outcome.metric) and outcome.losses for outcome in outcomes):
         return
     was_asked_for = student.result.made.suite.named or not student.is_from_another_tool  # `named`: by --suite
@@ -156,6 +159,7 @@ def _unjudged_main_metric(results: AlignedResults, gates: Gates, outcomes: Seque
     metrics = TOPICS.get(MOTION.name if suite == FIRST_FRAMES else suite)
     if not metrics or suite == DIVERSITY.name:
         return
+    # Unlike in the rule above, a gate without values counts too unless it was skipped: it already blocks the pass.
     is_judged = any(outcome.metric in metrics and outcome.status != NOT_MEASURED for outcome in outcomes)
     is_turned_off = any(map(gates.is_off, metrics))
     waived = [metric for metric in metrics if results.student.record(metric).status == "waived"]

@@ -38,7 +38,7 @@ def scale_of(metric: str, base: np.ndarray, student: np.ndarray, scale_name: str
     """Return the scale for these values of a metric. `scale_name`, a key of SCALES, overrides the metric's own."""
     scale = SCALES[scale_name or spec(metric).scale]
     values = np.concatenate([base, student])
-    if scale is Share and not np.isin(values, (0.0, 1.0)).all():
+    if scale is Share and not np.isin(values, (0.0, 1.0)).all():  # Share's interval needs answers of yes or no
         return MeanShare
     is_flow = parse_name(metric).quantity == FLOW  # a flow below FLOW_FLOOR is no motion, so flow keeps that floor
     if scale is Ratio and not is_flow and _floor_below(values) < FLOW_FLOOR:
@@ -150,7 +150,7 @@ class Ratio(Difference):
 
 
 class SmallRatio(Ratio):
-    """The scale "ratio" for a metric with values below FLOW_FLOOR, which needs a lower floor."""
+    """The scale "ratio" for a metric with values below FLOW_FLOOR. That floor would make them equal and hide a loss."""
 
     @property
     def floor(self) -> float:
@@ -190,7 +190,7 @@ class RatioOfMeans(Difference):
     def interval(self, tails: tuple[float, float]) -> Interval:
         lower, upper = tails
         interval = super().interval((lower, upper * UPPER_TAIL_FACTOR if self.halves else upper))
-        return replace(interval, level=1 - lower - upper)
+        return replace(interval, level=1 - lower - upper)  # the factor only serves to reach the level that was asked
 
     @staticmethod
     def as_loss(drop: float) -> float:

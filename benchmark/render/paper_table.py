@@ -152,7 +152,7 @@ class Column:
 
 
 def _metric_columns(results: Mapping[str, SavedResult], judged: Mapping[str, Student]) -> list[Column]:
-    """Return a column for each main metric of any result, and for each network that has measured that metric."""
+    """Return a column for each main metric and each network that has measured it, whose values are not comparable."""
     columns: dict[tuple[str, str], Column] = {}
     for name in main_metric_names(saved.result for saved in results.values()):
         for label, saved in results.items():
@@ -304,7 +304,8 @@ def _best_students(column: Column, rows: Sequence[Row]) -> list[str]:
         return []
     choose = max if column.direction == "higher" else min
     best = choose(candidates, key=lambda cell: cell.value)
-    winners = [cell for cell in candidates if cell.text == best.text]
+    winners = [cell for cell in candidates if cell.text == best.text]  # values that print alike are all bold
+    # If the best student has not passed, nobody is bold: the second best does not take its place.
     return [row.label for row in students if column.cells[row.label] in winners and not row.has_not_passed]
 
 

@@ -200,7 +200,7 @@ class AlignedResults:
         """The names of the base's files that are noise or blank while their partners are not, by key.
 
         Such a file cannot serve as a reference, so the built-in metrics skip its pair. The mapping is empty if most of
-        the base is like that. Black images are not listed here, but in `black_pairs`.
+        the base is like that, since few pairs would remain. Black images are in `black_pairs` instead.
         """
         base = self.base_samples
         if not base.has("look"):  # the column with the thumbnails, which the detectors need
@@ -261,7 +261,7 @@ class AlignedResults:
 
     @property
     def has_other_seed_count(self) -> bool:
-        """Whether pdmd sampled the two models with different --seeds."""
+        """Whether pdmd sampled the two models with different --seeds, on which some metrics of diversity depend."""
         base_seeds = self.base.result.made.suite.seeds
         student_seeds = self.student.result.made.suite.seeds
         if self.student.result.made.suite.planned_seeds:  # --until-decided may stop with fewer seeds than the base
@@ -270,7 +270,7 @@ class AlignedResults:
 
     @property
     def has_small_frames(self) -> bool:
-        """Whether all of the base's samples have a short side of fewer than SMALL_FRAMES pixels."""
+        """Whether all of the base's samples have a short side below SMALL_FRAMES. Some gates are then stricter."""
         base = self.base_samples
         short_sides = np.minimum(base.column("height"), base.column("width"))
         return bool(base.rows) and bool((short_sides < SMALL_FRAMES).all())

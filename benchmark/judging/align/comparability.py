@@ -1,13 +1,17 @@
 """Decides from two records of a metric (metric_record.py) whether a base and a student can be compared by it.
 
-There are three answers:
+The answer is JUDGE if both sides have values that were measured in the same way. Otherwise there is a cause:
 
-    JUDGE          both sides have values that were measured in the same way
-    MEASURE_AGAIN  one side has another version of the metric, or another estimator
-    CANNOT_JUDGE   a side has no values, or a user's metric has other code
+    answer         cause            what follows from it
+    MEASURE_AGAIN  OTHER_VERSION    measure_again.py measures the older side again, or else the student cannot pass
+    MEASURE_AGAIN  OTHER_ESTIMATOR  same_measuring.py refuses the comparison, and the user has to measure again
+    CANNOT_JUDGE   OTHER_CODE       the gate fails
+    CANNOT_JUDGE   DROPPED          the gate fails even if it is optional, so that no student passes by omitting it
+    CANNOT_JUDGE   NO_NETWORK       an optional gate is skipped without a caveat
+    CANNOT_JUDGE   NO_VALUES        an optional gate is skipped, usually with the `reason` as a caveat
 
-measure_again.py acts on the second answer. After the third, gate_fit.py fails the metric's gate, unless it may be
-skipped.
+A required gate is never skipped (gate_fit.py). Even after a skipped gate, a pass is ruled out if values are lost
+(not_judged.py), or if a network could not be had and was not waived (lacking_networks.py).
 """
 
 from dataclasses import dataclass
@@ -24,6 +28,8 @@ def compare_records(metric: str, base: MetricRecord, student: MetricRecord) -> C
     """Return whether the base and the student can be compared by a metric, and if not, why."""
     in_both = base.is_measured and student.is_measured
     # The tests go from the widest cause to the narrowest, since another estimator explains any other difference.
+    # `settings["name"]` identifies the estimator. The field `estimator` only describes it in words, which a new version
+    # may change, so that field is compared after the versions.
     base_estimator, student_estimator = base.settings.get("name"), student.settings.get("name")  # such as "dis-2"
     if in_both and base_estimator and student_estimator and base_estimator != student_estimator:
         return Comparability(Cause.OTHER_ESTIMATOR, difference=("estimator", base_estimator, student_estimator))
@@ -83,6 +89,7 @@ class Comparability:
 
 def _has_other_version(base: MetricRecord, student: MetricRecord) -> bool:
     """Return whether two records of one of pdmd's own metrics state different versions, and either has values."""
+    # A user's metric is told by its `code` instead, because its version may change with any edit of its file.
     if base.is_custom or student.is_custom or not (base.is_measured or student.is_measured):
         return False
     # `guard_version` is the version of the rule for blank frames, which only RAFT's metrics have.
@@ -131,7 +138,9 @@ def _without_values(metric: str, base: MetricRecord, student: MetricRecord) -> C
         errors = [record.reason for record in (student, base) if record.status in ("unavailable", "unusable")]
         return Comparability(cause, errors[0] if errors else "")
 
-    # Only the student lacks the values. A user's metric, or one of CONTENT, counts as dropped even if it is absent.
+    # Only the student lacks the values. "absent" is excused, since its pdmd did not know the metric. That excuse does
+    # not hold for a user's metric, which the user has to add, nor for CONTENT: no result has values of those metrics,
+    # so their absence does not show that they were unknown.
     if needs_download and student.status in ("waived", "unavailable"):
         cause = Cause.NO_NETWORK
     elif student.status != "absent" or base.is_custom or metric in CONTENT:

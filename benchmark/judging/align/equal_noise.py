@@ -47,7 +47,7 @@ BASE, STUDENT = 0, 1  # the two sides, as indices into tuples
 
 def under_equal_noise(paired: PairedValues, results: AlignedResults) -> tuple[PairedValues, list[str]]:
     """Return the paired optical flow as it would be at equal noise levels, and a list of at most one note about it."""
-    if paired.same_files:
+    if paired.same_files:  # equal files have equal noise
         return paired, []
     clips = list(_paired_clips(paired, results))
     flows = _PromptMeans(paired, clips)
@@ -76,7 +76,8 @@ def _equalise_flows(flows: _PromptMeans, clips: list[PairedClip], results: Align
     """Measure the partner of each noisier clip with added noise, and put the change into `flows`.
 
     Returns the prompts that were equalised, and the prompts to leave out. A prompt is left out if a partner cannot be
-    measured, and noise may be the reason why the noisier clip has more flow.
+    measured, and noise may be the reason why the noisier clip has more flow. If that clip has less flow even with its
+    noise, the prompt stays, because noise cannot have caused that difference.
     """
     pure_noise = {(clip.side, key_of(clip.row)) for clip in clips if clip.is_pure_noise}  # no motion to measure
     noisier = [
@@ -223,7 +224,7 @@ def _may_come_from_noise(clip: PairedClip, results: AlignedResults) -> bool:
 
     Fine detail, such as foliage, also reads as a little noise. With RAFT, that is no reason to doubt a clip that moves.
     """
-    if flow_of(results.base) != RAFT:
+    if flow_of(results.base) != RAFT:  # only for RAFT is there a limit on the flow that noise adds
         return True
     most_from_noise = RAFT_FLOW_PER_NOISE * clip.extra_noise * min(size_of(clip.row))
     return most_from_noise > NEGLIGIBLE_SHARE * clip.value

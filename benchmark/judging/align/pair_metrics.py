@@ -138,7 +138,7 @@ def _with_blank_frames_still(by_sample: Mapping[Key, float], saved: SavedResult,
 def _without_black_prompts(paired: PairedValues, results: AlignedResults) -> PairedValues:
     """Return the values without the prompts whose black images went into the base's value, if two prompts remain."""
     undistorted = [prompt for prompt in paired.ids if prompt not in results.averaged_with_black]
-    if 2 <= len(undistorted) < len(paired.ids):
+    if 2 <= len(undistorted) < len(paired.ids):  # a single prompt would give no interval at all
         return replace(paired.of_prompts(undistorted), left_out=(*paired.left_out, WITH_BLACK_IMAGES))
     return paired
 
@@ -202,7 +202,7 @@ def pair_over_shared_samples(results: AlignedResults, metric: str) -> PairedValu
     base_means, student_means = statistic_by_prompt(results, metric, corrects_noise=False)
     # `pair_values` chooses the prompts and reports the gaps. Only its numbers are replaced.
     stored = pair_values(results, metric, recomputed=base_means.keys() & student_means.keys())
-    gain = contrast_gain(results, stored.ids) if metric == SHARPNESS else None
+    gain = contrast_gain(results, stored.ids) if metric == SHARPNESS else None  # for its gate at equal contrast
     paired = replace(_with_known_means(stored, base_means, student_means), contrast_gain=gain)
     if results.black_pairs:  # unlike the stored values, these means are without the black images
         paired = corrected(stored, paired, Rule.UNUSABLE_PAIRS, results.note_on_skipped_pairs)

@@ -14,7 +14,12 @@ Two rules look for clips that get worse as they go on:
     decay        A clip changes colour or loses detail clearly more than its partner. Its count only fails if most of
                  the student's clips decay.
 
-Both find nearly the same clips. So both counts have one name in gates files, DRIFTING, and step 4 keeps only one.
+Both find nearly the same clips. So both counts have one name in gates files, DRIFTING, and step 4 keeps only one:
+
+    the check of decay         the count of casts  the check DRIFTING is
+    none is worth showing      any                 the casts, if they are worth showing
+    has not failed             has failed          the casts, so that their failure is not lost
+    in every other case                            the decay
 """
 
 from collections.abc import Sequence
@@ -42,6 +47,7 @@ def check_artefacts(results: AlignedResults, gates: Gates) -> list[Check]:
     if not has_decay_curves(results):  # images have none
         return [count_check(count) for count in count_artefacts(results, gates)]
     decay = decaying(results.student_samples)  # None if no clip decays
+    # A clip's `excess` is how many times its decay exceeds the limit. It is 0 for a clip within the limit.
     is_decaying = decay.excess > 0 if decay else np.zeros(len(results.student_samples.rows), bool)
     counts = count_artefacts(results, gates, is_decaying)
     return with_decay(counts, check_decay(decay, results, gates) if decay else None)
@@ -114,10 +120,7 @@ def _may_count_cast(student: Samples, is_decaying: np.ndarray) -> np.ndarray:
 
 
 def with_decay(counts: Sequence[ArtefactCount], decay: Check | None) -> list[Check]:
-    """Return the checks of the `counts`, with the check of `decay` in place of the count of colour casts (step 4).
-
-    If the casts fail and the decay does not, the casts stay instead, so that their failure is not lost.
-    """
+    """Return the checks of the `counts` and of `decay`, with only one for DRIFTING: see the table at the top."""
     casts = next((count for count in counts if count.name == DRIFTING), None)
     if decay is None or (casts and casts.status == FAILED and decay.status != FAILED):
         return [count_check(count) for count in counts]
@@ -148,8 +151,9 @@ def _joint_count(
     in_student = np.any([part.student for part in parts], axis=0)
     with_any = replace(parts[0], base=in_base, student=in_student)
     count = _as_evidence(names[0], description, with_any, status, results)
-    # The numbers cover every affected sample, so that a reader can recount them. The p-value is computed as for the
-    # status, which ignores an artefact in a prompt where both models show it equally often.
+    # The numbers come from `with_any`, which has every affected sample, so that a reader can recount them. The p-value
+    # comes from fewer samples, as the status does: `together` drops an artefact from each prompt in which both models
+    # show it equally often, since it would hide a new artefact in the same samples.
     return replace(count, p=PairedCounts.together(parts).p)
 
 
@@ -168,6 +172,6 @@ def _as_evidence(
         prompts=tuple(dict.fromkeys(row["id"] for row in affected)),
         affected_files=tuple(row["file"] for row in affected),
         p=count.p,
-        notable=True,
+        notable=True,  # `count_artefacts` overrides this for a single artefact, by its prominence
         status=status,
     )

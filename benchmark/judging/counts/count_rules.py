@@ -81,6 +81,7 @@ def _status(names: Sequence[str], count: PairedCounts, all_counts: Mapping[str, 
     too large, unproven  UNDECIDED if it is doubtful or if another round follows, and otherwise PASSED
     allowed              PASSED
     """
+    # A failure ends --until-decided, so an early round, which has only some of the prompts, needs the stronger proof.
     allowed_rise = max(ALLOWED_RISE, ALLOWED_GROWTH * count.base.mean())
     if count.rise > allowed_rise - ROUNDING:
         alpha = _false_alarm_rate(names, count, all_counts, gates)
@@ -101,6 +102,7 @@ def _is_proven(names: Sequence[str], count: PairedCounts, alpha: float) -> bool:
 
 def _is_doubtful(names: Sequence[str], count: PairedCounts) -> bool:
     """Return whether a rise is too large for a pass, although it is not proven."""
+    # The seeds of one prompt are a single piece of evidence, and a relative artefact often comes by chance.
     is_frequent = count.rise > DOUBTFUL_RISE - ROUNDING and count.worse_prompt_count > 1
     return count.rise > OBVIOUS_RISE or (is_frequent and not _is_relative(names))
 

@@ -18,7 +18,7 @@ from scipy.spatial.distance import cdist
 from ...artefacts.cells import CHROMA, DETAIL, DOUBLING, LUMA
 from ...artefacts.signature import Signature
 
-MAX_GAIN = 1.5  # the largest factor of contrast or colour that is undone
+MAX_GAIN = 1.5  # the largest factor of contrast or colour that is undone; the rest stays, and may count as damage
 FLAT_AND_DETAILED = 0.1, 0.9  # the quantiles of detail that stand for a flat cell and for a detailed cell
 NEUTRAL = 128  # the chroma of grey
 #: Two cells look the same up to this distance of their appearances.
@@ -56,6 +56,7 @@ def with_sharpness_of(base: Signature, student: Signature) -> Signature:
     and does not widen that gap. So the student's detail is divided by the factor by which the gap has grown.
     """
     base_detail, detail = _linear_detail(base), _linear_detail(student)
+    # A gain below 1 would undo blur, which is damage. The + 1 keeps the ratio finite for a flat picture.
     gains = np.maximum(1, (_detail_gap(detail) + 1) / (_detail_gap(base_detail) + 1))
     cells = student.cells.copy()
     cells[..., DETAIL:] = _stored_detail(detail / gains).round()
@@ -89,9 +90,9 @@ def with_things_in_place(base: Signature, student: Signature, stuck: StuckCells)
     cell counts as moved if some key frame of the base has similar cells. The student's frame may have at most
     MAX_GROWTH times as many such cells, because a colour that has flooded the picture is no move.
 
-    The `stuck` cells stay as they are.
+    The `stuck` cells stay as they are, because a change in the same place of most samples is a defect.
     """
-    if base.cells.shape != student.cells.shape:
+    if base.cells.shape != student.cells.shape:  # the cells cannot be compared one by one
         return student
     base_cells, student_cells = _appearances(base), _appearances(student)
     changes = _changed_cells(base, student)

@@ -40,6 +40,7 @@ class Point:
     path         its result.json; None for a baseline that was replaced
     accepted     when it became the baseline, and `reason` says why
     is_rollback  whether it brought an earlier baseline back
+    is_teacher   whether a teacher made it, which is then never taken for a finished student, whatever its name
     """
 
     model: str
@@ -71,7 +72,8 @@ class Point:
 def histories(paths: Iterable[Path]) -> dict[str, list[Point]]:
     """Return the points of all results in these folders, in order, by suite.
 
-    A result that stopped early is left out with a note. Raises UserError if there is no result, or if one is damaged.
+    A result that stopped early is left out with a note, since its means are not those of the whole benchmark.
+    Raises UserError if there is no result, or if one is damaged.
     """
     by_suite: dict[str, list[tuple[Path, Result]]] = {}
     for path in paths:
@@ -95,6 +97,7 @@ def _history(results: Sequence[tuple[Path, Result]]) -> list[Point]:
     by_date = sorted(measured, key=attrgetter("created"))
     if by_step := _in_order_of_training(by_date):
         return [*baselines, *by_step]
+    # By date, a result that became a baseline is shown once. Above it stays, so that its run's curve has no gap.
     shown_as_baselines = {baseline.path for baseline in baselines}
     others = [point for point in by_date if point.path not in shown_as_baselines]
     return list(heapq.merge(baselines, others, key=attrgetter("when")))  # this keeps the order within each list

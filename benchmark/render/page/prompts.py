@@ -80,7 +80,8 @@ def prompts_of(models: Sequence[Model], orders: Sequence[WorstFirst], maker: Til
             columns_by_scene = [[column] for column in columns]
             first_scene = {order.model.label: worst_column(base, order, columns) for order in orders}
 
-        # Only one scene of a prompt may embed heavy files: the first scene of the student who put it in the queue.
+        # Only one scene of a prompt may embed heavy files, so that the budgets last for more prompts. It is the scene
+        # with the worst sample of the student who put the prompt in the queue.
         scenes = []
         for index, scene_columns in enumerate(columns_by_scene):
             heavy_files = HeavyFiles()
@@ -128,6 +129,7 @@ def _affordable(columns: Sequence[Column], maker: TileMaker, previewed_left: int
     bytes_per_sample = maker.bytes_left * 3 // 4 // len(samples)  # a data URL is a third larger than its file
     if not has_time:  # whole files are the only way to show this scene, so it may take all the bytes
         return HeavyFiles(max_bytes=bytes_per_sample)
+    # The worst prompts that are still to come get equal shares of the bytes.
     return HeavyFiles(max_bytes=bytes_per_sample // previewed_left, preview="small")
 
 

@@ -103,10 +103,12 @@ class TileMaker:
             linked = self._linked_tile(saved, row)
             may_be_whole = linked.size <= max(LIGHT_BYTES, max_bytes)
             wants_content = may_be_whole or preview is not None
+            # With fewer bytes left than a usual preview has, encoding one would only waste the time.
             if linked.problem or not wants_content or self.bytes_left < LIGHT_BYTES:
                 return linked
             with_content = self._with_content(linked, saved.file_of(row), may_be_whole, preview)
         except (UserError, OSError, ValueError) as error:
+            # One bad file must not stop the page. Its message loses the folder, because people share pages.
             return Tile(row, problem=str(error).replace(f"{saved.home}{os.sep}", ""))
         if len(with_content.embedded) > self.bytes_left:
             return linked

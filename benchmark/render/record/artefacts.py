@@ -31,7 +31,7 @@ class Artefact:
 
     Only a comparison sets the other fields:
 
-    in_base      how many of the base's samples have it, among those that were compared
+    in_base      how many of the base's compared samples have it; None if no comparison has counted the artefact
     status       the verdict on the count, such as "failed"
     """
 
@@ -56,11 +56,14 @@ def artefacts_of(saved: SavedResult) -> list[Artefact]:
     artefacts = []
     for name, has_artefact in find_artefacts(samples, student=False).items():  # a flag for each row
         detector = detectors()[name]
+        # Some artefacts only exist against another model: a sample is "blurred" beside its partner. A detector with
+        # `in_base` looks for another artefact in a base than in a student, so its count would have the wrong name.
         needs_base = detector.compares_partners or detector.in_base
         lacks_column = detector.needs and not samples.has(detector.needs)  # a statistic in items.csv
         if needs_base or lacks_column:
             continue
-        # A toy world's regular textures, such as the asphalt of `sprites`, pass for blocks.
+        # In a toy world, some detectors only guess from thumbnails at what `fidelity` knows exactly. And its regular
+        # textures, such as the asphalt of `sprites`, pass for blocks. Such counts would be false alarms.
         is_unreliable = is_only_a_guess(name, saved.result) or (is_toy_world and name == "blocky")
         affected = list(compress(rows, has_artefact))
         if affected and not is_unreliable and name not in saved.inapplicable_artefacts:
@@ -73,15 +76,18 @@ def judged_artefacts(saved: SavedResult, comparison: Comparison, base_ids: Mappi
     """Return a student's artefacts as its comparison has counted them, so that they agree with the verdict.
 
     The student starts with the artefacts that it has by itself, and each count of the comparison replaces or adds one.
-    `base_ids` maps the comparison's ids of prompts to the base's own ids, where they differ.
+    A comparison may rename another tool's prompts to pair them. `base_ids` maps those ids back to the base's own.
     """
     alone = {artefact.name: artefact for artefact in artefacts_of(saved)}
     artefacts = dict(alone)
     for check, count in comparison.counts:
+        # A guess is dropped as in `artefacts_of`, unless the headline mentions it (`notable`). A repeat is dropped
+        # because another count shows the same samples under a better name.
         is_weak_guess = is_only_a_guess(count.name, saved.result) and not count.notable
         if check.is_repeat or is_weak_guess or not count.student:
             continue
-        # A comparison may leave out samples that show nothing, and the student's own count is then the complete one.
+        # A comparison only counts paired samples, and may so miss some that show nothing. The student's own count is
+        # then the complete one, and stays.
         if count.name in SHOWS_NOTHING and count.name in alone and count.student < alone[count.name].affected:
             continue
         prompts = [base_ids.get(prompt, prompt) for prompt in count.prompts]
@@ -101,7 +107,7 @@ def judged_artefacts(saved: SavedResult, comparison: Comparison, base_ids: Mappi
 def lines_on_artefacts(artefacts: Sequence[Artefact], saved: SavedResult) -> list[str]:
     """Return a line for each artefact, such as "suspected: 3 of 10 clips flicker".
 
-    Blank, noisy and frozen samples are certain, so their line names the files instead.
+    Blank, noisy and frozen samples (TOTAL_FAILURES) are certain, so their line names the files and has no "suspected".
     """
     lines = []
     for artefact in artefacts:

@@ -94,7 +94,8 @@ def headline_of(comparison: Comparison) -> Headline:
     if answer:
         finding = FORMS[verdict, news].format(cause=finding, answer=answer)
 
-    # If something was measured and is still undecided, the headline ends with what would decide it.
+    # If something was measured and is still undecided, the headline ends with what would decide it. Missing samples
+    # get no such ending, because they have to be made, and more prompts would not help.
     is_measured = cause.count or change_of(cause, comparison)
     if verdict == UNDECIDED and is_measured and not isinstance(cause.count, MissingSamples):
         finding += f"; {_what_is_lacking(cause, comparison)}"
@@ -129,7 +130,8 @@ def _describe(check: Check, comparison: Comparison) -> str:
         unproven = f"; {counted(change.n, comparison.units)} cannot prove it non-inferior"
         return f"{estimate}{unproven if check.status == FAILED else ''}"
 
-    # The loss is proven. If it is a loss of optical flow, a slower camera may explain it.
+    # The loss is proven. If it is a loss of optical flow, a slower camera may explain it. `camera` compares the means
+    # with the base's, so it says nothing about the first baseline, and is no sure reason for the typical prompt's loss.
     if check.since_first or change.quantity != FLOW or camera is None or camera.role is CameraRole.NONE:
         return loss_words(change) + baseline_suffix(check)
     is_sure = camera.role is CameraRole.MAIN_CAUSE and camera.differs and change.judged.basis is Basis.MEAN

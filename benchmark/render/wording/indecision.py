@@ -51,7 +51,7 @@ class Indecision:
     needed           how many prompts would decide, or how many samples if there are no prompts; 0 if that is not known
     roughly          the same number in words, such as " (roughly 200)"
     max_prompts      the most prompts that the advice asks for
-    is_out_of_reach  the samples that would decide are too many, or cannot be had
+    is_out_of_reach  the samples that would decide are too many, or cannot be had; the advice is then to judge by eye
     was_limited      --limit has left out some of the benchmark's prompts
     advised_seeds    the value for --seeds that would decide, or 0 if more seeds are not the advice
     cost_of_seeds    such as " (about 4 min of sampling)"; empty if a model was not timed
@@ -150,7 +150,7 @@ def seeds_needed(comparison: Comparison) -> int:
     gate, results = comparison.deciding_gate, comparison.results
     if gate is None:
         return 0
-    if not results.has_halves:  # one seed, or too many samples are absent
+    if not results.has_halves:  # one seed, or too many samples are absent; SEED_ROUNDS[-1] is --until-decided's most
         return SEED_ROUNDS[-1] if results.is_whole_large_suite else 0
     clips = values_by_clip(results, [gate.metric]).get(gate.metric)
     worst_loss = scales_of(clips).get(gate.losses[0].basis) if clips else None  # a gate lists its worst loss first
@@ -162,8 +162,8 @@ def seeds_needed(comparison: Comparison) -> int:
     # For example, twice the prompts remove 1/2. If 3/4 of the variance is between seeds, k is 3.
     _, samples_by_prompt = results.readable
     to_remove = 1 - len(samples_by_prompt) / comparison.prompts_needed
-    between_seeds = 1.0 if results.is_over_seeds else worst_loss.share_between_seeds
-    if between_seeds <= to_remove:
+    between_seeds = 1.0 if results.is_over_seeds else worst_loss.share_between_seeds  # over seeds, nothing else varies
+    if between_seeds <= to_remove:  # even endless seeds would remove too little
         return 0
     return math.ceil(results.seed_count * between_seeds / (between_seeds - to_remove) - ROUNDING)
 

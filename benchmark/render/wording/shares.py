@@ -76,6 +76,7 @@ def noun_of(change: Change) -> str:
     nouns = [noun for topic, noun in TABLE_NOUNS.items() if change.metric in TOPICS[topic]]
     if change.quantity == SUBJECT_MOTION:
         nouns = ["subjects' motion"]
+    # If lower values are better, as for a similarity, a share of the base's value is nothing that a student "keeps".
     if not nouns or change.direction != "higher" or estimated_share(change) is None:
         return ""
     return BASIS_PREFIXES.get(change.judged.basis, "") + nouns[0]
@@ -120,7 +121,7 @@ class AtLeast(ShareOfBase):
 
 
 def has_risen_too_far(change: Change) -> bool:
-    """Return whether a metric has risen further than in any good model, so that its value cannot be believed."""
+    """Return whether a metric has risen further than in any good model. Artefacts may then have raised its value."""
     return exceeds_sound_rises(gate_spec(change.metric), 1 + max(change.judged.change, change.main_figure.change))
 
 
