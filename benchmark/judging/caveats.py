@@ -86,8 +86,11 @@ def _skipped_gates(results: AlignedResults, skipped: Sequence[Gate]) -> Iterator
 def _why_skipped(gate: Gate, results: AlignedResults) -> str:
     """Return why a gate was not measured, or an empty string if that is to be expected and needs no caveat.
 
-    An optional gate needs no caveat if it compares seeds and each prompt has only one, if its network is lacking, or if
-    neither side has tried to measure its metric.
+    An optional gate needs no caveat in three cases:
+
+    - It compares seeds, and each prompt has only one. `_prompts_with_one_seed` says so if the suite is about seeds.
+    - Its network is lacking. Unless the user does without it, lacking_networks.py rules out a pass.
+    - Neither side has tried to measure its metric.
     """
     comparability = results.comparability(gate.metric)
     needs_seeds = gate.metric in ("seeds_alike", LIKENESS) or compares_seeds(gate.metric)
@@ -103,7 +106,7 @@ def _lenient_lpips(results: AlignedResults, outcomes: Sequence[Outcome]) -> Iter
     """Yield a caveat if LPIPS has not failed a student, but was measured with VGG-16 instead of AlexNet."""
     has_not_failed = any(outcome.metric == "lpips" and outcome.status in (PASSED, UNDECIDED) for outcome in outcomes)
     uses_vgg = alternative_in(networks_behind(results.student).get(spec("lpips").network or "", {}))
-    if has_not_failed and uses_vgg and not results.same_files:
+    if has_not_failed and uses_vgg and not results.same_files:  # equal files have no loss for VGG-16 to understate
         cause = "it shows smaller losses of diversity than AlexNet, for which the default margin was chosen"
         yield Caveat("LPIPS used the more lenient VGG-16", cause)
 

@@ -37,7 +37,7 @@ def doubt_about_subjects(aligned: Aligned, camera: CameraChange | None, level: f
     subjects = next((values for values in aligned.values if aligned.results.is_subject_motion(values.metric)), None)
     if subjects is None or subjects.problem or subjects.same_files or camera is None:
         return None
-    if camera.matters and camera.differs:
+    if camera.matters and camera.differs:  # it causes a fair part of the flow, and has clearly changed (camera.py)
         return SubjectDoubt(subjects.metric, OTHER_CAMERA.format(direction="less" if camera.change < 0 else "more"))
 
     base_area, student_area = column_by_prompt(subjects, aligned.results, AREA)

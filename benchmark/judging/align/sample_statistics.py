@@ -53,7 +53,7 @@ def _numbers(samples: Samples, column: str, is_counted: np.ndarray, corrects_noi
 def contrast_gain(results: AlignedResults, ids: Sequence[str]) -> np.ndarray | None:
     """Return the student's contrast divided by the base's for each prompt (n,), or None if a result lacks that column.
 
-    A contrast that is missing or below 1 counts as 1.
+    A contrast that is missing or below 1 counts as 1, which keeps the ratio finite for a flat sample.
     """
     base, student = statistic_by_prompt(results, CONTRAST)
     if not (base and student):

@@ -51,7 +51,7 @@ def compared_subject_motion(paired: PairedValues, results: AlignedResults) -> Pa
         return paired
     has_subject = paired.base > _least_visible(paired, results)
     if has_subject.sum() < max(MIN_PROMPTS, MIN_PROMPT_SHARE * len(paired.ids)):
-        return None
+        return None  # gate_fit.py then drops the default gates on the subjects, and fails those that the user requires
 
     note = f"the subject's motion counts only in the {has_subject.sum()} prompts in which the base has a subject"
     paired = corrected(paired, paired.of_prompts(set(compress(paired.ids, has_subject))), Rule.WITH_SUBJECT, note)

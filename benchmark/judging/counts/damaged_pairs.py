@@ -48,6 +48,7 @@ def check_damage(results: AlignedResults, gates: Gates) -> DamageFindings:
 
     Raises UserError if a file of signatures is damaged.
     """
+    # Equal files have no damage, and samples without prompts have no partners that should show the same scene.
     if not results.student_samples.rows or results.same_files or not results.base.result.has_prompts:
         return DamageFindings()
     is_image_to_video = results.base.result.suite == FIRST_FRAMES

@@ -103,7 +103,7 @@ class PairJudge:
             remaining = damage_above_tolerance(base, student, ignored)
             if any(damage.cause == "noise" for damage in remaining):  # any gain of detail is called noise
                 remaining = damage_above_tolerance(base, with_sharpness_of(base, student), ignored)
-        return damages if remaining else []
+        return damages if remaining else []  # the excuses only decide; a report names the damage of the real sample
 
 
 def runs_backward(pair: Pair) -> bool:

@@ -128,7 +128,10 @@ def against_undistilled(students: Sequence[Student]) -> list[str]:
 
 
 def _keeps_as_much(teacher: Student, student: Student) -> bool:
-    """Return whether the teacher has not failed, and about reaches each share of the student, up to 100 %."""
+    """Return whether the teacher has not failed, and about reaches each share of the student.
+
+    A share above 100 % counts as 100 %, so a teacher never has to keep more than the base has.
+    """
     for noun, kept in student.kept.items():
         if noun not in teacher.kept or teacher.kept[noun].share < min(kept.share, 1) - SHARE_TOLERANCE:
             return False

@@ -80,7 +80,7 @@ def rows_of(comparison: Comparison) -> list[Row]:
     for metric, change in comparison.compared.items():
         gate = comparison.metric_gates.get(metric)
         answers_suite = main is not None and metric == main.metric
-        # The screen shows the suite's answer, each gate that is not secondary, and a user's metrics without a gate.
+        # The screen shows the suite's answer, each gate that counts for the verdict, and a user's ungated metrics.
         is_key = answers_suite or (gate.decides if gate else metric in user_metrics)
         for figure in _figures_to_show(change):
             row = replace(_figure_row(change, figure, comparison), is_key=is_key)
@@ -122,7 +122,7 @@ def _figure_row(change: Change, figure: Figure, comparison: Comparison) -> Row:
         title_parts.append("corrected")
 
     row = Row(", ".join(title_parts), change.metric, means, change.scale, figure.change, figure.interval)
-    if change.has_still_base:
+    if change.has_still_base:  # a ratio to a flow of nearly 0 would mean nothing
         return replace(row, means=change.measured_means, change="the base is still", interval=None)
     # In a ratio of motion, a clip that stands still counts with at least VISIBLE_SHARE of its partner's motion. If all
     # clips are at that floor, the true loss may be larger than the figure.

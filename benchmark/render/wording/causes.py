@@ -150,6 +150,7 @@ def _rank(check: Check, comparison: Comparison) -> _Rank:
         return _Rank.ROOT_CAUSE
     if count.fault.is_catch_all:
         return _Rank.UNNAMED_DAMAGE
+    # With a `joint` count, this artefact has only failed together with others, and so is not the main fault.
     is_in_most_samples = not count.joint and count.student - count.base > count.total / 2
     return _Rank.IN_MOST_SAMPLES if is_in_most_samples else _Rank.ARTEFACT
 

@@ -93,7 +93,7 @@ def reservations(comparison: Comparison) -> list[str]:
             lines.append(check.text if is_next_step else f"{check.text}; {check.evidence.advice}")
 
     # What the verdict does not cover.
-    if comparison.same_files and not comparison.passed:
+    if comparison.same_files and not comparison.passed:  # the headline of a pass says this itself
         lines.append(UNCHANGED if comparison.results.is_unchanged else SAME_FILES)
     lines += [line for line in allowed_failures(comparison) if line != doubt]
     alike = comparison.compared.get("seeds_alike")  # a change has a status only if a gate has judged it
