@@ -14,12 +14,8 @@ Two rules look for clips that get worse as they go on:
     decay        A clip changes colour or loses detail clearly more than its partner. Its count only fails if most of
                  the student's clips decay.
 
-Both find nearly the same clips. So both counts have one name in gates files, DRIFTING, and step 4 keeps only one:
-
-    the check of decay         the count of casts  the check DRIFTING is
-    none is worth showing      any                 the casts, if they are worth showing
-    has not failed             has failed          the casts, so that their failure is not lost
-    in every other case                            the decay
+Both find nearly the same clips. So both counts have one name in gates files, DRIFTING, and step 4 keeps only one.
+That is the check of decay, unless it is not worth showing, or the count of casts has a worse status.
 """
 
 from collections.abc import Sequence
@@ -31,7 +27,7 @@ import numpy as np
 from ...artefacts.detectors import Samples
 from ...artefacts.faults import BRIGHT, DRIFTING, FAULTS, TITLES, detectors, find_artefacts
 from ..align.aligned_results import AlignedResults
-from ..checks import FAILED
+from ..checks import FAILED, is_worse
 from ..evidence import ArtefactCount, Check, count_check
 from ..gate_files import Gates
 from .count_rules import decide_for_report
@@ -120,9 +116,9 @@ def _may_count_cast(student: Samples, is_decaying: np.ndarray) -> np.ndarray:
 
 
 def with_decay(counts: Sequence[ArtefactCount], decay: Check | None) -> list[Check]:
-    """Return the checks of the `counts` and of `decay`, with only one for DRIFTING: see the table at the top."""
+    """Return the checks of the `counts` and of `decay`, with only one for DRIFTING."""
     casts = next((count for count in counts if count.name == DRIFTING), None)
-    if decay is None or (casts and casts.status == FAILED and decay.status != FAILED):
+    if decay is None or (casts and is_worse(casts.status, than=decay.status)):
         return [count_check(count) for count in counts]
     checks = [decay]
     for count in counts:

@@ -126,3 +126,10 @@ def test_a_blurred_model_is_not_credited_with_its_mean_motion_if_its_typical_mot
     blurred = {"optical_flow_dis": np.where(flow < 1, 1.0, 8.5), "sharpness": 30 + SIGNS}
     reason = headline_of(pdmd.compare(base, write(tmp_path / "student", blurred))).finding
     assert says(reason, wording.MAY_BE_INFLATED, topic="motion")
+
+
+@pytest.mark.parametrize("status", [UNDECIDED, FAILED])
+def test_decay_that_passes_does_not_hide_a_worse_count_of_colour_casts(status: str) -> None:
+    casts = ArtefactCount("drifting", "clips", FAULTS["drifting"].description, 20, 0, 6, (), 0.01, True, status)
+    decay = replace(casts, student=4, status=PASSED)
+    assert [check.status for check in with_decay([casts], count_check(decay))] == [status]
