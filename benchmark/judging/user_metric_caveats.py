@@ -76,7 +76,7 @@ def _changed_definition(results: AlignedResults, metric: str, is_judged: bool) -
 
 
 def _unrecorded_definition(results: AlignedResults, metric: str, is_judged: bool) -> Caveat | None:
-    """Return a caveat on a user's metric for which a result from an older pdmd records no version, and so no scale."""
+    """Return a caveat on a user's metric for which a result records no version, and so no scale."""
     name = title(metric)
     version = results.base.record(metric).version or results.student.record(metric).version
     if version not in ("", "1"):  # a metric that is still at version 1 has never changed

@@ -159,7 +159,7 @@ def test_by_default_the_reference_has_converged_and_the_answer_names_both_ladder
 
 def test_bench_refuses_what_needs_prompts(refused, tmp_path):
     teacher = unconditional(tmp_path / "teacher")
-    assert "leave out --suite" in refused("bench", "--model", teacher, "--suite", "motion")
+    assert "--suite has no effect" in refused("bench", "--model", teacher, "--suite", "motion")
     assert "leave out all other models" in refused("bench", "--model", teacher, "--model", "sprites")
     assert "--limit 5" in refused("bench", "--model", teacher, "--limit", 5)
 
