@@ -86,8 +86,8 @@ def refusal(file: Path, frames: int = 5) -> str:
         ("pose", ["none", "b.png"], 5, "b.png"),
         ("depth", ["my maps/a cat.tiff", "my maps/a dog.tiff"], 1, "my maps/a cat.tiff"),
         ("ref", ["not needed here", "on the disk.png"], 1, "on the disk.png"),
-        ("file_name", ["a cat.png"], 5, "a cat.png"),  # first frames
-        ("file_name", ["a.png", "b.png"], 1, ""),  # a data set's results
+        ("image", ["a cat.png"], 5, "a cat.png"),  # first frames
+        ("file_name", ["a.png", "b.png"], 5, ""),  # a data set's own images
         ("path", ["a.jpg", "b.mp4"], 5, ""),
         ("image", ["a cat sits on a wall"], 5, ""),  # a description of the first frame
     ],
@@ -118,7 +118,7 @@ def test_nested_images_are_found(tmp_path: Path) -> None:
 
 
 @pytest.mark.integration
-@pytest.mark.parametrize("column", ["image", "file_name"])
+@pytest.mark.parametrize("column", ["image", "input_image"])
 def test_every_command_refuses_first_frames_for_a_model_that_takes_none(refused, tmp_path, column) -> None:
     file = tmp_path / "p.csv"
     file.write_text(f"prompt,{column}\na red circle,1.png\n")

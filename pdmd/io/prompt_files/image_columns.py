@@ -99,7 +99,8 @@ def check_files_are_used(
     """Raise UserError if a column names images or clips that a model would not get, whatever the column is called.
 
     The exception is a data set's own file, which its caption describes, as in `video`. That is no input, but a result.
-    Only still images cannot be the results of a model that makes clips, so for such a model they are first frames.
+    For a model that makes clips, still images in a column such as `image` are first frames. Those in `file_name` are
+    not, since video models are often fine-tuned on a data set of images.
 
     `frames` is the length of the model's samples, or 0 if that is unknown. `advice` says how the files could be used.
     """
@@ -109,7 +110,7 @@ def check_files_are_used(
     for column in unused_columns(rows, used, path.parent):
         files = _files_in(rows, column, path.parent)
         are_stills = all(name.lower().endswith(STILLS) for _, name in files)
-        are_first_frames = are_stills and frames > 1 and not takes_images
+        are_first_frames = are_stills and frames > 1 and not takes_images and column not in FILE_COLUMNS
         if is_source_column(column) or not _is_described_column(column) or are_first_frames:
             where, name = files[0]
             raise UserError(
