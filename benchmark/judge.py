@@ -148,8 +148,9 @@ def _judge_by(aligned: Aligned, gates: Gates) -> Comparison:
     comparison = replace(comparison, checks=(*comparison.checks, *gaps))
     if round and round.is_early and comparison.passed:  # the other prompts may still show a fault
         comparison = replace(comparison, checks=(*comparison.checks, TOO_EARLY))
-    further = further_seeds(aligned.results)
-    if further and comparison.passed and not gates.allows(MISSING):
+    must_check_seeds = comparison.passed and not gates.allows(MISSING)
+    further = further_seeds(aligned.results) if must_check_seeds else None
+    if further:
         doubts = check_further_seeds(aligned.results, apply_rules(with_values(further), gates))
         comparison = replace(comparison, checks=(*comparison.checks, *doubts))
     return comparison

@@ -10,11 +10,10 @@ from dataclasses import replace
 
 from pdmd.errors import listed
 
-from ..samples.manifest import MAX_DAMAGED_SHARE
-from ..stats import ROUNDING
 from .align.aligned_results import AlignedResults
 from .checks import FAILED, UNDECIDED
 from .comparison import Comparison
+from .counts.missing_samples import tolerated_samples
 from .evidence import Check, NotJudged
 
 
@@ -39,7 +38,7 @@ def check_further_seeds(results: AlignedResults, of_further: Comparison) -> Iter
     files = [row["file"] for row in of_further.results.student.items]
     total = len(results.student.items)
     samples = f"{len(files)} of its {total} {results.sample_noun} have seeds that the base lacks"
-    are_many = len(files) > MAX_DAMAGED_SHARE * total + ROUNDING
+    are_many = len(files) > tolerated_samples(total)
     if of_further.verdict == FAILED:
         text = f"{samples}, and they fail"
     elif results.student.is_from_another_tool and are_many and not of_further.passed:

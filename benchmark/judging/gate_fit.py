@@ -49,7 +49,7 @@ def fitted_gates(gates: Gates, aligned: Aligned) -> Gates:
     """Return the gates without those that do not apply to these results. Raises UserError for a mistaken gate."""
     results = aligned.results
 
-    # A metric of which the results have different versions gets a check of its own, in not_judged.py.
+    # If the two results have different versions of a metric, not_judged.py reports that, and its gate is dropped.
     outdated = {parse_name(name).quantity for name in results.other_versions}
     gates = replace(gates, gates=tuple(gate for gate in gates.gates if gate.quantity not in outdated))
 

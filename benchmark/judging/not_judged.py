@@ -18,13 +18,12 @@ from ..results.saved import SavedResult, bench_command
 from ..results.schema import STATISTICS
 from ..results.stale import why_stale
 from ..samples.frame_format import is_readable
-from ..samples.manifest import MAX_DAMAGED_SHARE
-from ..stats import ROUNDING
 from ..suites import DIVERSITY, FIRST_FRAMES, MOTION
 from .align.aligned_results import AlignedResults
 from .align.measure_again import is_current
 from .align.rescoring import titles_of
 from .checks import NOT_MEASURED, UNDECIDED
+from .counts.missing_samples import tolerated_samples
 from .evidence import Check, LostPart, NotJudged, Outcome
 from .gate_files import Gates
 from .lacking_networks import check_networks
@@ -114,7 +113,7 @@ def _unreadable_in_base(results: AlignedResults) -> Iterator[Check]:
     tolerated = 0.0
     if results.base.is_from_another_tool:
         unreadable = [key for key in unreadable if key not in student or is_readable(student[key])]
-        tolerated = MAX_DAMAGED_SHARE * len(base) + ROUNDING
+        tolerated = tolerated_samples(len(base))
     if len(unreadable) > tolerated:
         text = f"{len(unreadable)} of the base's {len(base)} {results.sample_noun} cannot be read"
         advice = f"replace the base's {listed([base[key]['file'] for key in unreadable])}, and measure the base again"
@@ -128,7 +127,7 @@ def _samples_without_partner(results: AlignedResults) -> Iterator[Check]:
         return
     _, student = results.rows
     unpaired = [row["file"] for row in student.values() if row["id"] not in results.base.by_prompt]
-    if len(unpaired) > MAX_DAMAGED_SHARE * len(student) + ROUNDING:
+    if len(unpaired) > tolerated_samples(len(student)):
         text = f"{len(unpaired)} of its {len(student)} {results.sample_noun} have no partner in the base"
         advice = f"give the base its partners for {listed(unpaired)}, or take these files out of the student's folder"
         yield Check("samples without a partner", UNDECIDED, text, evidence=NotJudged(advice))

@@ -89,8 +89,8 @@ def _prompts_needed(paired: PairedValues, distance: float, margin: float, standa
     """Return about how many prompts would decide a gate whose loss lies at this `distance` from its margin. The answer
     is at least twice the present number.
 
-    A loss that is very close to the margin would need endless prompts, so it counts as half a margin away. An interval
-    over seeds is narrow enough to show that a loss really is that close, so there the estimate is taken as it is.
+    A loss that is very close to the margin would need endless prompts, so it counts as half a margin away. With an
+    interval over seeds, the estimate is precise, so its real distance is used.
     """
     is_over_seeds = paired.clips is not None
     least_distance, power = (ROUNDING, POWER) if is_over_seeds else (margin / 2, ADVISED_POWER)

@@ -32,6 +32,7 @@ from ..metrics.common.arithmetic import mean
 from ..metrics.reserved_names import displaced_column
 from ..metrics.table import CONTENT, LIKENESS, MISSING_REASON_FROM, PICTURES_ALIKE
 from ..samples.black import skipped_as_black
+from ..samples.frame_format import is_clip
 from ..samples.manifest import MANIFEST, NotASample, Sample, grouped
 from ..samples.matching.pairing import table_from_names
 from ..suites import DIVERSITY, SUITES
@@ -172,7 +173,12 @@ class SavedResult:
 
     @property
     def has_clips(self) -> bool:
-        return any(row["frames"] not in ("0", "1") for row in self.items)
+        return any(map(is_clip, self.items))
+
+    @property
+    def sample_noun(self) -> str:
+        """The word for the samples in messages: "images" or "clips"."""
+        return "clips" if self.has_clips else "images"
 
     def file_of(self, row: Mapping[str, str]) -> Path:
         """Return the file of a row of items.csv. Raises UserError if the file has changed since it was measured, or
@@ -265,6 +271,10 @@ class SavedResult:
     def with_keys(self, keys: Collection[Key]) -> SavedResult:
         """Return this result with only the samples that have these keys. Its means stay those of all."""
         return replace(self, items=[row for row in self.items if key_of(row) in keys], stored=self.stored or self)
+
+    def without(self, measurements: Sequence[str]) -> SavedResult:
+        """Return this result without the means and the records of these measurements."""
+        return replace(self, result=self.result.without(measurements), stored=self.stored or self)
 
     def rows(self, metric: str) -> Sequence[Mapping[str, str]]:
         """Return the rows that hold a metric: those of prompts.csv if it has the column, or else those of items.csv."""

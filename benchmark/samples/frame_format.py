@@ -270,6 +270,11 @@ def is_readable(row: Mapping[str, str]) -> bool:
     return row["frames"] != "0"
 
 
+def is_clip(row: Mapping[str, str]) -> bool:
+    """Return whether the sample with this row in items.csv is readable, and has more than one frame."""
+    return row["frames"] not in ("0", "1")
+
+
 def format_of(row: Mapping[str, str]) -> FrameFormat | None:
     """Return the format of a sample from its row in items.csv, or None if the sample was not readable."""
     if not is_readable(row):

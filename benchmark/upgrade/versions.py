@@ -1,7 +1,7 @@
 """Gives an old result the version of each of its measurements, which earlier releases recorded only in part.
 
-records.py then completes each metric's record. The keys and versions here are those that were stored,
-so they stay as they are when today's change.
+records.py then completes each metric's record. This file spells out the keys and versions that old results
+stored. Do not update them when a metric gets a new version.
 """
 
 from collections.abc import Mapping, Sequence

@@ -47,8 +47,9 @@ def _check_student(source: ModelSource) -> None:
     assert source.student
     name = source.name
     refused = source.options.keys() - OPTIONS_OF_STUDENT
-    if pipeline_options := " or ".join(key for key in ("shift", *SAMPLING_KEYS) if key in refused):
-        raise OptionError(f"{name} is a student, which takes no {pipeline_options}")
+    pipeline_options = [key for key in ("shift", *SAMPLING_KEYS) if key in refused]
+    if pipeline_options:
+        raise OptionError(f"{name} is a student, which takes no {' or '.join(pipeline_options)}")
     if refused:
         raise OptionError(f"{name} is a student: its steps are fixed, and it takes no guidance or negative prompt")
     fixed = [key for key in source.settings if key not in SIZE_KEYS] if source.student.lora else []

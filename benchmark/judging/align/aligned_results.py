@@ -185,7 +185,7 @@ class AlignedResults:
     @cached_property
     def black_pairs(self) -> frozenset[Key]:
         """The keys of the pairs that are skipped because either image is black."""
-        # A result's `black_images` are only those that it can do without, when it is looked at alone.
+        # Each side's `black_images` lists an image only if its prompt has enough other images on that side.
         black = {key_of(row) for row in (*self.base.black_images, *self.student.black_images)}
         # Both sides' black images together may still leave a prompt too few pairs. It then keeps them all.
         for rows_by_prompt in self.readable:

@@ -62,10 +62,7 @@ def measure_outdated_again(results: AlignedResults, options: NetworkOptions) -> 
 
 def _without(results: AlignedResults, measurements: tuple[str, ...], reason: str) -> AlignedResults:
     """Return both results without these measurements. `reason` says why they could not be measured again."""
-    base, student = results.base, results.student
-    # As in every changed copy, `stored` keeps the result as it is on disk.
-    base = replace(base, result=base.result.without(measurements), stored=base.stored or base)
-    student = replace(student, result=student.result.without(measurements), stored=student.stored or student)
+    base, student = results.base.without(measurements), results.student.without(measurements)
     return replace(results, base=base, student=student, other_versions=measurements, why_not_measured_again=reason)
 
 

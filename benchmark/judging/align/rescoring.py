@@ -79,7 +79,10 @@ def rescored(
 
 
 def titles_of(measurements: Sequence[str]) -> str:
-    return listed(["the check for artefacts" if name == STATISTICS else plain_title(name) for name in measurements])
+    titles = []
+    for name in measurements:
+        titles.append("the check for artefacts" if name == STATISTICS else plain_title(name))
+    return listed(titles)
 
 
 def _folder_of(saved: SavedResult) -> SampleFolder:
@@ -153,7 +156,9 @@ def _new_item_rows(saved: SavedResult, scores: Sequence[PromptScore], names: Seq
     """Return the rows of items.csv with the new statistics, and the new values of the metrics `names`. Raises
     UserError if a sample has become unreadable."""
     user_metrics = names_of_user_metrics(saved.result)
-    items_by_file = {item.file: item for score in scores for item in score.items}
+    items_by_file = {}
+    for score in scores:
+        items_by_file |= {item.file: item for item in score.items}
     rows = [dict(row) for row in saved.items]
     for row in filter(is_readable, rows):
         item = items_by_file[row["file"]]

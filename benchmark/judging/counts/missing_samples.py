@@ -54,7 +54,7 @@ def check_missing(results: AlignedResults) -> tuple[Check, ...]:
         total += len(expected)
         gaps += _gaps_in(prompt, expected, results)
 
-    tolerated = MAX_DAMAGED_SHARE * total + ROUNDING  # samples
+    tolerated = tolerated_samples(total)
     tolerated_unreadable = tolerated if student.is_from_another_tool else 0
     unreadable = [gap for gap in gaps if gap.lack is Lack.UNREADABLE]
     lacks_prompt = any(gap.prompt not in student.by_prompt for gap in gaps)
@@ -116,3 +116,8 @@ def _gaps_in(prompt: str, expected: list[ItemRow], results: AlignedResults) -> l
         elif frames < base_frames - 1:  # tools that convert clips often lose one frame
             gaps.append(Gap(prompt, Lack.SHORT, 1 - frames / base_frames))
     return gaps
+
+
+def tolerated_samples(total: int) -> float:
+    """Return how many of `total` samples may be odd without ruling out a pass."""
+    return MAX_DAMAGED_SHARE * total + ROUNDING

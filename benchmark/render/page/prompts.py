@@ -14,7 +14,7 @@ from dataclasses import dataclass
 
 from ..record.models import Model
 from ..record.worst import WorstFirst
-from .scenes import Column, Scene, any_sample, columns_of, name_of, needs_grid, worst_column
+from .scenes import Column, Scene, any_sample, columns_of, name_of, needs_grid, samples_in, worst_column
 from .tiles import MIN_SECONDS, PreviewSize, Tile, TileMaker, preview_seconds
 
 MAX_ROWS = 1000  # of a table of prompts; more would make the page slow and large
@@ -120,7 +120,7 @@ def _affordable(columns: Sequence[Column], maker: TileMaker, previewed_left: int
     `previewed_left` counts the worst prompts (PREVIEWED_PROMPTS) that still need their scene, including this one. It is
     0 for all later prompts. Either all heavy samples of a scene get previews, or none does.
     """
-    samples = [sample for column in columns for sample in column.values()]
+    samples = samples_in(columns)
     has_time = maker.has_time_for(samples)
     if previewed_left == 0 or not samples:  # only images and tiny clips still get previews, which are quick to make
         are_quick = all(preview_seconds(sample) == MIN_SECONDS for sample in samples)

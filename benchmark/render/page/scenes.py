@@ -20,6 +20,7 @@ from pdmd.errors import listed
 from ...artefacts.detectors import ItemRow
 from ...results.saved import seed_of
 from ...results.stored_user_metrics import spec_in
+from ...samples.frame_format import is_clip
 from ...suites import DIVERSITY
 from ..record.models import Model
 from ..record.worst import WorstFirst
@@ -80,10 +81,16 @@ def any_sample(column: Column) -> ItemRow:
     return next(iter(column.values()))
 
 
+def samples_in(columns: Sequence[Column]) -> list[ItemRow]:
+    samples: list[ItemRow] = []
+    for column in columns:
+        samples += column.values()
+    return samples
+
+
 def needs_grid(base: Model, columns: Sequence[Column]) -> bool:
     """Return whether these samples are shown as a grid, and not one seed at a time."""
-    frame_counts = {sample["frames"] for column in columns for sample in column.values()}
-    are_images = frame_counts <= {"0", "1"}  # an unreadable sample has 0 frames
+    are_images = not any(map(is_clip, samples_in(columns)))
     return are_images or base.saved.result.suite == DIVERSITY.name
 
 

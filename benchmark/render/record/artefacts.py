@@ -111,7 +111,7 @@ def lines_on_artefacts(artefacts: Sequence[Artefact], saved: SavedResult) -> lis
     """
     lines = []
     for artefact in artefacts:
-        line = f"{artefact.affected} of {artefact.total} {sample_noun(saved)} {artefact.description}"
+        line = f"{artefact.affected} of {artefact.total} {saved.sample_noun} {artefact.description}"
         lines.append(f"{line}: {listed(artefact.files)}" if artefact.name in TOTAL_FAILURES else f"suspected: {line}")
     return lines
 
@@ -122,9 +122,4 @@ def lines_on_ruined_clips(artefacts: Sequence[Artefact], saved: SavedResult) -> 
     Images get no line, because a comparison has its own note on black images.
     """
     ruins = [artefact for artefact in artefacts if artefact.name in SHOWS_NOTHING and artefact.in_base is None]
-    return lines_on_artefacts(ruins, saved) if sample_noun(saved) == "clips" else []
-
-
-def sample_noun(saved: SavedResult) -> str:
-    """Return "clips" if any sample has several frames, and "images" otherwise."""
-    return "clips" if saved.has_clips else "images"
+    return lines_on_artefacts(ruins, saved) if saved.has_clips else []

@@ -13,7 +13,7 @@ For example, the table of several students begins like this:
 Files get the whole table. For the screen there are shorter forms, of which it shows the widest that fits.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import IntEnum
 from itertools import chain, compress
@@ -25,7 +25,6 @@ from ...results.schema import Metric
 from ...samples.speed import rounded
 from ..formats.charts import figure
 from ..wording.shares import noun_of
-from .artefacts import sample_noun
 from .models import Model, Student
 from .results import main_metric_names
 from .rows import HEAD, Row
@@ -115,6 +114,10 @@ class _Column:
     cells: Sequence[tuple[str, str]]
     interval_priority: _Priority = _Priority.HIGH
 
+    @property
+    def has_values(self) -> bool:
+        return any(text != ABSENT for text, _ in self.cells)
+
 
 def _table_of_columns(columns: Sequence[_Column], statuses: Sequence[str], min_priority: _Priority) -> Table:
     """Return the table without the columns and the intervals whose priority is below `min_priority`."""
@@ -159,21 +162,26 @@ def _columns_of_models(base: Model, students: Sequence[Student]) -> list[_Column
         columns.append(_Column(title(name), priority, cells, interval_priority=_Priority.FILES_ONLY))
 
     # What each student keeps of the base, such as "motion kept".
-    for noun in dict.fromkeys(chain.from_iterable(student.kept for student in students)):
+    for noun in _all_keys(student.kept for student in students):
         priority = max(_priority_of_share(student, noun) for student in students)
         cells = [("100 %", ""), *(_share_cell(student, noun) for student in students)]
         interval_priority = _Priority.HIGH if priority >= _Priority.HIGH else _Priority.LOW
         columns.append(_Column(f"{noun} kept", priority, cells, interval_priority))
 
     # What the user has asked for with --same-seed, such as the PSNR to the base's samples.
-    for head in dict.fromkeys(chain.from_iterable(student.same_seed for student in students)):
+    for head in _all_keys(student.same_seed for student in students):
         values = [None, *(student.same_seed.get(head) for student in students)]
         cells = [(value.text, value.ends) if value else (ABSENT, "") for value in values]
         columns.append(_Column(head, _Priority.ALWAYS, cells, interval_priority=_Priority.MEDIUM))
 
     verdicts = ["base", *(word(student.status) for student in students)]
     columns.append(_plain_column("verdict", _Priority.ALWAYS, verdicts))
-    return [column for column in columns if any(text != ABSENT for text, _ in column.cells)]
+    return [column for column in columns if column.has_values]
+
+
+def _all_keys(mappings: Iterable[Mapping[str, object]]) -> list[str]:
+    """Return each key of the mappings once, in the order in which they first appear."""
+    return list(dict.fromkeys(chain.from_iterable(mappings)))
 
 
 def _plain_column(head: str, priority: _Priority, values: Sequence[object]) -> _Column:
@@ -230,5 +238,5 @@ def table_of_artefacts(models: Sequence[Model]) -> Table:
             elif artefact.in_base and row[base_column] != base_cell:
                 row[column] += f" (base: {artefact.in_base})"
             row[column] += f": {word(FAILED)}" if artefact.status == FAILED else ""
-    head = [f"{sample_noun(models[0].saved)} that", *(model.label for model in models)]
+    head = [f"{models[0].saved.sample_noun} that", *(model.label for model in models)]
     return Table(head, [rows[name] for name in FAULTS if name in rows])
