@@ -29,7 +29,7 @@ from ...samples.frame_format import is_readable, size_of
 from ...samples.sample_folder import SampleFolder
 from ...score import one_pass
 from ...scoring.cache import STATISTICS_VERSION
-from ...scoring.items import PromptScore, fact_cells
+from ...scoring.items import Item, PromptScore, fact_cells
 from ...scoring.means import average, averaged_prompts
 from ...scoring.raft_time import flops_of_folder, raft_time
 from ...scoring.scorer import ActiveMetric, Scorer
@@ -156,7 +156,7 @@ def _new_item_rows(saved: SavedResult, scores: Sequence[PromptScore], names: Seq
     """Return the rows of items.csv with the new statistics, and the new values of the metrics `names`. Raises
     UserError if a sample has become unreadable."""
     user_metrics = names_of_user_metrics(saved.result)
-    items_by_file = {}
+    items_by_file: dict[str, Item] = {}
     for score in scores:
         items_by_file |= {item.file: item for item in score.items}
     rows = [dict(row) for row in saved.items]

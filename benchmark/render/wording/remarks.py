@@ -98,7 +98,7 @@ def reservations(comparison: Comparison) -> list[str]:
     lines += [line for line in allowed_failures(comparison) if line != doubt]
     alike = comparison.compared.get("seeds_alike")  # a change has a status only if a gate has judged it
     if alike and alike.shows_a_loss and not alike.judged.status and comparison.suite != DIVERSITY.name:
-        lines.append(f"its seeds give more similar samples than the base's; --suite {DIVERSITY.name} judges that")
+        lines.append(f"the seeds of a prompt are more alike than in the base; --suite {DIVERSITY.name} judges that")
     return [*lines, *comparison.caveats]
 
 
