@@ -5,6 +5,9 @@ For example, a grainy student's clip has a flow of 1.5, and the base's clean cli
 the base's clip gets 1.4. The comparison then uses 1.5 against 1.4.
 
 "Noise" here is the grain in a clip's frames, and has nothing to do with seeds. The noisier clip may be either model's.
+Fine detail reads as a little noise too, so a model's clips are only corrected if more than a few of them are noisier.
+An ordinary student thus gets the same figure against a base and against its baseline, which has no clips to measure.
+
 Clips are corrected one by one, and each change then goes into its prompt's mean (`_PromptMeans`).
 """
 
@@ -26,6 +29,7 @@ from ...results.values import without_blank_frames
 from ...samples.frame_format import size_of
 from ...scoring.workers import TaskProgress, in_parallel
 from ..corrections import Rule
+from ..counts.missing_samples import tolerated_samples
 from ..paired_values import PairedValues
 from .added_noise import measure_with_noise
 from .aligned_results import AlignedResults
@@ -147,14 +151,16 @@ def _paired_clips(paired: PairedValues, results: AlignedResults) -> Iterator[Pai
         samples = results.samples[side]
         noises, partner_noises = samples.column("noise"), samples.partner_column("noise")
         pure_noise = newly_pure_noise(samples)
+        is_noisier = ~pure_noise & (partner_noises < noises - NOISE_TOLERANCE)
+        is_grainy_model = is_noisier.sum() > tolerated_samples(len(samples.rows))
         for index, (row, partner) in enumerate(zip(samples.rows, samples.partners, strict=True)):
             noise, partner_noise, is_pure_noise = noises[index], partner_noises[index], pure_noise[index]
             has_flows = row["id"] in prompts and row[metric] and partner[metric]
             if not has_flows or key_of(row) in results.ruined_in_base:
                 continue
             extra_noise = 0.0
-            is_noisier = not is_pure_noise and partner_noise < noise - NOISE_TOLERANCE
-            if is_noisier and not (_mostly_blank(row, metric) or _mostly_blank(partner, metric)):
+            is_grainy = is_grainy_model and is_noisier[index]
+            if is_grainy and not (_mostly_blank(row, metric) or _mostly_blank(partner, metric)):
                 extra_noise = float(np.sqrt(noise**2 - partner_noise**2))  # variances add up
             value, partner_value = float(row[metric]), float(partner[metric])
             yield PairedClip(

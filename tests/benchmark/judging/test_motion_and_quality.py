@@ -1,5 +1,6 @@
 """The verdict agrees with what a person sees: lost motion and blur fail, and creep does not."""
 
+import shutil
 from itertools import product
 from pathlib import Path
 
@@ -20,6 +21,7 @@ from pdmd.media import write_png, write_video
 from tests.scripts.flow_gate import statuses
 from tests.support import wording
 from tests.support.joint_reports import joint, screen
+from tests.support.panning_clips import pan
 from tests.support.result_folders import write
 from tests.support.wording import says
 
@@ -131,6 +133,21 @@ def test_grain_neither_hides_blur_nor_counts_as_sharpness() -> None:
         grainy = np.clip(frame + grain, 0, 255).astype(np.uint8)
         assert frame_sharpness(grainy) == pytest.approx(frame_sharpness(frame), rel=0.03)
     assert frame_sharpness(blurred) < 0.7 * frame_sharpness(sharp)
+
+
+@pytest.mark.integration
+@pytest.mark.parametrize(("grainy_clips", "prompts_without_clips"), [(1, 20), (2, 18)])
+def test_a_few_grainy_clips_give_one_figure_even_without_the_bases_clips(grainy_clips, prompts_without_clips) -> None:
+    """A baseline has no clips to add noise to. MoGAN kept 106 % of its base, but 103 % of that base's baseline."""
+    for seed in range(20):
+        grain = np.random.default_rng(seed).normal(0, 4 if seed < grainy_clips else 0, (4, 64, 72, 1))
+        write_video(Path("base", f"scene{seed}.mp4"), pan(seed), 8)
+        write_video(Path("student", f"scene{seed}.mp4"), np.uint8((pan(seed, speed=3) + grain).clip(0, 255)), 8)
+    with_clips = pdmd.compare("base", "student", flow="dis-2", out="out", quiet=True).compared[FLOW]
+    shutil.rmtree("base")
+    without_clips = pdmd.compare("out/base", "out/student", flow="dis-2", quiet=True).compared[FLOW]
+    assert (with_clips.n, without_clips.n) == (20, prompts_without_clips)
+    assert (with_clips.change == without_clips.change) == (grainy_clips == 1)
 
 
 @pytest.mark.integration
