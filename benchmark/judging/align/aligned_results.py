@@ -62,6 +62,7 @@ class AlignedResults:
     waived_networks: frozenset[str] = frozenset()  # the metrics' networks that the user does without, as by --without
     other_versions: tuple[str, ...] = ()  # the metrics that were removed because the two sides' versions differ
     why_not_measured_again: str = ""  # why measure_again.py could not give them the same version
+    unpaired_prompts: frozenset[str] = frozenset()  # those that ../further_seeds.py compares whatever their seeds
 
     # Which samples are compared
 
@@ -103,7 +104,7 @@ class AlignedResults:
     def in_both[T](self, base: Mapping[Key, T], student: Mapping[Key, T]) -> tuple[dict[Key, T], dict[Key, T]]:
         """Return both mappings with only the keys that they share: of the seeds 0 1 2 and 1 2 3, both keep 1 and 2.
 
-        The `prompts_with_other_seeds` have no seed in common, so they keep all their keys.
+        The `prompts_with_other_seeds` are not paired by seed, so they keep all their keys.
         """
         keys = base.keys() & student.keys()
         keys |= {(prompt, seed) for prompt, seed in (*base, *student) if prompt in self.prompts_with_other_seeds}
@@ -111,8 +112,8 @@ class AlignedResults:
 
     @cached_property
     def prompts_with_other_seeds(self) -> frozenset[str]:
-        """The ids of the prompts that the two models sampled with different seeds on purpose (--other-noise)."""
-        return frozenset(without_common_seed(self.base.samples, self.student.samples))
+        """The ids of the prompts whose samples are not paired by seed, usually because of --other-noise."""
+        return self.unpaired_prompts.union(without_common_seed(self.base.samples, self.student.samples))
 
     # Whether confidence intervals are over seeds. Usually they are over prompts, and show how a loss would vary with
     # other prompts. For a whole large suite only the seeds are left to chance, so two halves of them are compared.
@@ -147,7 +148,7 @@ class AlignedResults:
 
     @property
     def is_over_seeds(self) -> bool:
-        return self.is_whole_large_suite and self.has_halves
+        return self.is_whole_large_suite and self.has_halves and not self.unpaired_prompts
 
     # Which prompts are left out for their size or frame rate
 

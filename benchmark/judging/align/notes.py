@@ -102,7 +102,7 @@ def _notes_on_pairs(results: AlignedResults) -> Iterator[str]:
         if count:
             unpaired_seeds.append(f"{count} {'sample' if count == 1 else 'samples'} of the {side}")
     if unpaired_seeds:
-        yield f"only seeds that both sides have are compared; left out: {listed(unpaired_seeds)}"
+        yield f"only seeds that both sides have are in the table; left out: {listed(unpaired_seeds)}"
 
     if other_lengths := results.length_mismatches:
         base_row, student_row = other_lengths[0]

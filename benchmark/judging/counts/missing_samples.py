@@ -7,6 +7,7 @@ on the rest could flatter the student.
 from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import StrEnum
+from itertools import zip_longest
 
 from ...artefacts.detectors import ItemRow
 from ...artefacts.faults import MISSING
@@ -17,6 +18,9 @@ from ...stats import ROUNDING, sign_test
 from ..align.aligned_results import AlignedResults
 from ..checks import FAILED, UNDECIDED
 from ..evidence import Check, MissingSamples, count_check
+
+#: A sample of the base, and its partner in the student if there is one.
+Pair = tuple[ItemRow, ItemRow | None]
 
 
 class Lack(StrEnum):
@@ -50,9 +54,9 @@ def check_missing(results: AlignedResults) -> tuple[Check, ...]:
     gaps: list[Gap] = []
     total = 0
     for prompt, base_rows in results.base.by_prompt.items():
-        expected = _expected_samples(base_rows, results)
-        total += len(expected)
-        gaps += _gaps_in(prompt, expected, results)
+        pairs = _pairs_of(prompt, _expected_samples(base_rows, results), results)
+        total += len(pairs)
+        gaps += _gaps_in(prompt, pairs, results)
 
     tolerated = tolerated_samples(total)
     tolerated_unreadable = tolerated if student.is_from_another_tool else 0
@@ -94,17 +98,23 @@ def _expected_samples(base_rows: Sequence[ItemRow], results: AlignedResults) -> 
     return [row for row in base_rows if is_readable(row) and row["file"] not in student.not_samples]
 
 
-def _gaps_in(prompt: str, expected: list[ItemRow], results: AlignedResults) -> list[Gap]:
-    """Return a gap for each of a prompt's `expected` samples that has no whole partner in the student."""
+def _pairs_of(prompt: str, expected: list[ItemRow], results: AlignedResults) -> list[Pair]:
+    """Return each of a prompt's `expected` samples with its partner in the student.
+
+    If the seeds differ on purpose, the samples are paired in their order, and any further samples of the student are
+    paired with the base's first.
+    """
     student_rows = results.student.by_prompt.get(prompt, [])
-    # Find the student's row for each key of the base. If the seeds differ on purpose, pair the samples in their order.
-    if prompt in results.prompts_with_other_seeds:
-        partners = dict(zip(map(key_of, expected), student_rows, strict=False))
-    else:
-        partners = {key_of(row): row for row in student_rows}
+    if expected and prompt in results.prompts_with_other_seeds:
+        return [(base_row or expected[0], row) for base_row, row in zip_longest(expected, student_rows)]
+    by_key = {key_of(row): row for row in student_rows}
+    return [(base_row, by_key.get(key_of(base_row))) for base_row in expected]
+
+
+def _gaps_in(prompt: str, pairs: Sequence[Pair], results: AlignedResults) -> list[Gap]:
+    """Return a gap for each of a prompt's `pairs` in which the student has no whole sample."""
     gaps = []
-    for base_row in expected:
-        partner = partners.get(key_of(base_row))
+    for base_row, partner in pairs:
         if partner is None:
             gaps.append(Gap(prompt, Lack.ABSENT))
             continue

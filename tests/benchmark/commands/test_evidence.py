@@ -15,9 +15,7 @@ from pdmd.benchmark import generate
 from pdmd.benchmark.generating import reuse, writer
 from pdmd.benchmark.render.formats.markdown_text import escape
 from pdmd.benchmark.results.saved import read_saved
-from pdmd.benchmark.suites import SEED_BLOCK
 from pdmd.errors import Stopped, UserError
-from pdmd.media import write_video
 from tests.support.ci_project import BUILT_IN, FUNCTION, KILLED, Checkout, Job, import_what_jobs_need, run
 from tests.support.moving_squares import NAMES, clips
 from tests.support.panning_clips import pan
@@ -77,31 +75,6 @@ def bench(models: list[object], out: Path, **settings: object) -> list[Path]:
 @pytest.mark.parametrize("prompts", [(0, 1), (2, 3), (4, 5), (6, 7)])
 def test_black_clips_of_any_prompts_keep_an_early_round_from_passing(prompts, project) -> None:
     assert run(Job(("--until-decided",)), Checkout(damage="black", damaged_prompts=prompts), project) == [1]
-
-
-@pytest.mark.parametrize(("speed", "verdict"), [(2, "passed"), (1, "undecided")])
-def test_the_newest_clips_of_a_kept_folder_are_judged_although_the_base_has_one_seed(speed, verdict, tmp_path) -> None:
-    """ComfyUI counts up, so the first clips of the student's folder are from an earlier, sound model."""
-    for scene in range(12):
-        write_video(tmp_path / "base" / f"scene{scene}_00001_.mp4", pan(scene), 8)
-        write_video(tmp_path / "student" / f"scene{scene}_00001_.mp4", pan(scene) // 2 * 2, 8)
-        write_video(tmp_path / "student" / f"scene{scene}_00002_.mp4", pan(scene, speed=speed), 8)
-    comparison = pdmd.compare(tmp_path / "base", tmp_path / "student", out=tmp_path / "out", quiet=True)
-    assert comparison.verdict == verdict
-    assert ("12 of its 24 clips have seeds that the base lacks" in comparison.summary[0]) == (speed == 1)
-
-
-@pytest.mark.parametrize(("gain", "verdict"), [(1, "passed"), (0, "undecided")])
-def test_black_clips_in_the_seeds_that_a_baseline_lacks_rule_out_a_pass(gain, verdict, tmp_path) -> None:
-    def student(prompt: str, seed: int) -> np.ndarray:
-        scene = seed % SEED_BLOCK
-        return pan(scene) if seed == scene else gain * pan(scene)
-
-    student.fps = 8
-    prompts = [f"scene {number}" for number in range(12)]
-    (base,) = pdmd.bench("motion", [Counted("base")], tmp_path, prompts=prompts, quiet=True)
-    (result,) = pdmd.bench("motion", [student], tmp_path, prompts=prompts, seeds=2, quiet=True)
-    assert pdmd.compare(base, result, out=tmp_path / "out", quiet=True).verdict == verdict
 
 
 def test_a_blur_from_a_file_of_settings_is_judged_although_old_samples_are_there(project) -> None:

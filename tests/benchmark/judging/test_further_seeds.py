@@ -1,0 +1,96 @@
+"""The samples that only the student has must not hide a loss, and must not keep a sound student from passing."""
+
+from collections.abc import Callable, Iterable
+from pathlib import Path
+
+import cv2
+import numpy as np
+import pytest
+
+import pdmd
+from pdmd.benchmark.judging.comparison import Comparison
+from pdmd.benchmark.suites import SEED_BLOCK
+from pdmd.media import write_png, write_video
+from tests.support.panning_clips import pan, picture
+from tests.support.result_folders import write
+
+pytestmark = pytest.mark.integration
+
+SCENES = range(12)
+OBJECTION = "with the seeds that the base lacks"
+
+
+@pytest.fixture(autouse=True)
+def in_its_folder(tmp_path, monkeypatch) -> None:
+    monkeypatch.chdir(tmp_path)
+
+
+def job(folder: str, counter: int, make: Callable[[int], np.ndarray], scenes: Iterable[int] = SCENES) -> None:
+    """Add a clip of each scene to a folder, as ComfyUI names them."""
+    for scene in scenes:
+        write_video(Path(folder, f"scene{scene}_{counter:05}_.mp4"), make(scene), 8)
+
+
+def compare(gates: str | None = None) -> Comparison:
+    return pdmd.compare("base", "student", gates=gates, out="out", quiet=True)
+
+
+@pytest.mark.parametrize(("speed", "verdict"), [(2, "passed"), (1, "undecided")])
+def test_the_newest_clips_of_a_kept_folder_are_judged_after_many_sound_jobs(speed: int, verdict: str) -> None:
+    job("base", 1, pan)
+    for counter in range(1, 5):
+        job("student", counter, lambda scene, counter=counter: pan(scene + 100 * counter))
+    job("student", 5, lambda scene: pan(scene + 500, speed=speed))
+    comparison = compare()
+    assert comparison.verdict == verdict
+    assert (OBJECTION in comparison.summary[0]) == (speed == 1)
+
+
+def test_a_second_take_of_a_few_prompts_leaves_a_close_student_passing() -> None:
+    def large(scene: int) -> np.ndarray:
+        """Damage is only looked for in samples of this size."""
+        return np.stack([cv2.resize(frame, (144, 128), interpolation=cv2.INTER_CUBIC) for frame in pan(scene)])
+
+    job("base", 1, large)
+    job("student", 1, lambda scene: large(scene) // 2 * 2)
+    job("student", 2, lambda scene: large(scene + 100), scenes=range(3))
+    assert compare().passed
+
+
+@pytest.mark.parametrize(
+    ("damage", "verdict"),
+    [(lambda clip: clip, "passed"), (lambda clip: 0 * clip, "undecided"), (lambda clip: clip[:4], "undecided")],
+    ids=["sound", "black", "short"],
+)
+def test_damage_in_some_of_the_seeds_that_a_baseline_lacks_rules_out_a_pass(damage, verdict: str) -> None:
+    def base(prompt: str, seed: int) -> np.ndarray:
+        return pan(seed, frames=8)
+
+    def student(prompt: str, seed: int) -> np.ndarray:
+        block, scene = divmod(seed, SEED_BLOCK)
+        return damage(base(prompt, seed)) if block and scene < 4 else base(prompt, seed)
+
+    base.fps = student.fps = 8
+    prompts = [f"scene {number}" for number in range(8)]
+    (of_base,) = pdmd.bench("motion", [base], "out", prompts=prompts, quiet=True)
+    (of_student,) = pdmd.bench("motion", [student], "out", prompts=prompts, seeds=3, quiet=True)
+    assert pdmd.compare(of_base, of_student, quiet=True).verdict == verdict
+
+
+@pytest.mark.parametrize(("seeds", "period", "verdict"), [(5, 5, "passed"), (8, 4, "undecided")])
+def test_further_images_may_be_few_but_must_not_repeat_the_others(seeds: int, period: int, verdict: str) -> None:
+    Path("gates.toml").write_text("[gate.pictures_alike]\nmargin = 0.2\n")
+    for scene in SCENES:
+        for seed in range(4):
+            write_png(Path("base", f"scene{scene}_seed{seed}.png"), picture(100 * scene + seed))
+        for seed in range(seeds):
+            write_png(Path("student", f"scene{scene}_seed{seed}.png"), picture(100 * scene + 50 + seed % period))
+    assert compare("gates.toml").verdict == verdict
+
+
+@pytest.mark.parametrize(("kept", "verdict"), [(1.0, "passed"), (0.3, "undecided")])
+def test_a_whole_suite_is_not_judged_only_over_the_shared_seeds(kept: float, verdict: str) -> None:
+    flows = np.linspace(1, 5, 220)[:, None] * np.exp(0.05 * np.random.default_rng(0).normal(size=(220, 6)))
+    base = write(Path("base"), {"optical_flow_dis": flows[:, :2]})
+    student = write(Path("student"), {"optical_flow_dis": flows[:, 2:] * [1, 1, kept, kept]})
+    assert pdmd.compare(base, student, quiet=True).verdict == verdict
