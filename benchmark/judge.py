@@ -144,7 +144,7 @@ def _judge_by(aligned: Aligned, gates: Gates) -> Comparison:
         comparison = _against_both_baselines(aligned, aligned.first, gates)
     if round:  # report the confidence that the user asked for, and not the round's stricter one
         comparison = replace(comparison, level=overall_level)
-    gaps = check_not_judged(aligned.results, gates, comparison.outcomes)
+    gaps = check_not_judged(aligned, gates, comparison.outcomes)
     comparison = replace(comparison, checks=(*comparison.checks, *gaps))
     if round and round.is_early and comparison.passed:  # the other prompts may still show a fault
         comparison = replace(comparison, checks=(*comparison.checks, TOO_EARLY))

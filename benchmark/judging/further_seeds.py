@@ -45,7 +45,7 @@ def objection_in(comparison: Comparison) -> Check | None:
         is_beyond_margin = check.outcome is not None and check.outcome.is_beyond_margin
         if check.blocks_pass and (check.status == FAILED or check.count or is_beyond_margin):
             finding = str(check.count) if check.count else f"its {check.title} is worse than allowed"
-            advice = "give the base the same seeds, or remove any earlier model's files from the student's folder"
+            advice = "give the base the same seeds, or compare a folder that has only this model's samples"
             text = f"with the seeds that the base lacks, {finding}"
             return Check("further seeds", UNDECIDED, text, evidence=NotJudged(advice))
     return None

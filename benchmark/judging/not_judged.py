@@ -22,7 +22,9 @@ from ..suites import DIVERSITY, FIRST_FRAMES, MOTION
 from .align.aligned_results import AlignedResults
 from .align.measure_again import is_current
 from .align.rescoring import titles_of
+from .align.values import Aligned
 from .checks import NOT_MEASURED, UNDECIDED
+from .corrections import Rule
 from .counts.missing_samples import tolerated_samples
 from .evidence import Check, LostPart, NotJudged, Outcome
 from .gate_files import Gates
@@ -33,12 +35,14 @@ VERSIONS, LOST_FILE = "versions", "lost file"  # the names of checks
 ACCEPT = "--accept --allow-undecided --reason upgrade"  # the options that renew a baseline after an upgrade of pdmd
 
 
-def check_not_judged(results: AlignedResults, gates: Gates, outcomes: Sequence[Outcome]) -> list[Check]:
+def check_not_judged(aligned: Aligned, gates: Gates, outcomes: Sequence[Outcome]) -> list[Check]:
     """Return a check for each gap that rules out a pass. `outcomes` are what the `gates` have decided."""
+    results = aligned.results
     checks = [*_stale_results(results), *check_networks(results, gates), *_other_versions(results, gates)]
     if not gates.allows(MISSING):  # a user who accepts missing samples also accepts samples without a usable partner
         checks += _unreadable_in_base(results)
         checks += _samples_without_partner(results)
+        checks += _flow_hidden_by_grain(aligned, outcomes)
     if gates.includes_defaults:  # with extends = "none", the user has chosen what is judged
         checks += _diversity_without_seeds(results, gates, outcomes)
         checks += _unjudged_main_metric(results, gates, outcomes)
@@ -131,6 +135,21 @@ def _samples_without_partner(results: AlignedResults) -> Iterator[Check]:
         text = f"{len(unpaired)} of its {len(student)} {results.sample_noun} have no partner in the base"
         advice = f"give the base its partners for {listed(unpaired)}, or take these files out of the student's folder"
         yield Check("samples without a partner", UNDECIDED, text, evidence=NotJudged(advice))
+
+
+def _flow_hidden_by_grain(aligned: Aligned, outcomes: Sequence[Outcome]) -> Iterator[Check]:
+    """Yield a check if the gate on flow has left out more than a few prompts for their noise (align/equal_noise.py)."""
+    gated = {outcome.metric for outcome in outcomes}
+    for values in aligned.values:
+        left_out = set[str]()
+        for correction in values.corrections:
+            if correction.rule is Rule.EQUAL_NOISE:
+                left_out = set(correction.prompts) - set(values.ids)
+        total = len(values.ids) + len(left_out)
+        if values.metric in gated and len(left_out) > tolerated_samples(total):
+            text = f"grain hides the motion in {len(left_out)} of {total} prompts"
+            advice = f"judge the motion of {listed(sorted(left_out))} by eye, or compare clips with less grain"
+            yield Check("grain", UNDECIDED, text, evidence=NotJudged(advice))
 
 
 def _diversity_without_seeds(results: AlignedResults, gates: Gates, outcomes: Sequence[Outcome]) -> Iterator[Check]:

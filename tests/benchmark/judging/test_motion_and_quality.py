@@ -145,7 +145,9 @@ def test_a_few_grainy_clips_give_one_figure_even_without_the_bases_clips(grainy_
         write_video(Path("student", f"scene{seed}.mp4"), np.uint8((pan(seed, speed=3) + grain).clip(0, 255)), 8)
     with_clips = pdmd.compare("base", "student", flow="dis-2", out="out", quiet=True).compared[FLOW]
     shutil.rmtree("base")
-    without_clips = pdmd.compare("out/base", "out/student", flow="dis-2", quiet=True).compared[FLOW]
+    comparison = pdmd.compare("out/base", "out/student", flow="dis-2", quiet=True)
+    without_clips = comparison.compared[FLOW]
+    assert ("grain" in [check.name for check in comparison.checks if check.blocks_pass]) == (grainy_clips == 2)
     assert (with_clips.n, without_clips.n) == (20, prompts_without_clips)
     assert (with_clips.change == without_clips.change) == (grainy_clips == 1)
 
