@@ -367,7 +367,7 @@ def test_a_base_that_edits_takes_the_shape_of_its_student(cli, tmp_path) -> None
     write_png(tmp_path / "photo.png", stock_pipelines.picture(0, 32, 48))
     (tmp_path / "edits.csv").write_text("prompt,image\nmake it rain,photo.png\nmake it night,photo.png\n")
     assert cli("train", "--teacher=base", "--set=prompts=edits.csv", *ONE_UPDATE, "--out=run") == 0
-    models = "--model=base", "--model=run"
+    models = "--model=base", "--model=run", "--base=base"  # pdmd would not guess a base with fewer steps
     assert (
         cli("bench", "--suite=diversity", "--limit=1", "--prompts=edits.csv", *models, "--report-only", "--out=out")
         == 0
