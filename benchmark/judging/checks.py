@@ -8,6 +8,8 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 from ..metrics.table import title
+from ..samples.manifest import MAX_DAMAGED_SHARE
+from ..stats import ROUNDING
 
 #: The statuses. They are plain strings, because users' scripts print and store them.
 FAILED, UNDECIDED, PASSED, NOT_MEASURED = "failed", "undecided", "passed", "not measured"
@@ -22,6 +24,11 @@ def worst(statuses: Iterable[str]) -> str:
 
 def is_worse(status: str, than: str) -> bool:
     return WORST_FIRST.index(status) < WORST_FIRST.index(than)
+
+
+def tolerated_samples(total: int) -> float:
+    """Return how many of `total` samples may be odd without ruling out a pass."""
+    return MAX_DAMAGED_SHARE * total + ROUNDING
 
 
 def exit_code(verdicts: Iterable[str], allow_undecided: bool = False, report_only: bool = False) -> int:

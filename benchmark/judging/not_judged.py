@@ -23,9 +23,8 @@ from .align.aligned_results import AlignedResults
 from .align.measure_again import is_current
 from .align.rescoring import titles_of
 from .align.values import Aligned
-from .checks import NOT_MEASURED, UNDECIDED
+from .checks import NOT_MEASURED, UNDECIDED, tolerated_samples
 from .corrections import Rule
-from .counts.missing_samples import tolerated_samples
 from .evidence import Check, LostPart, NotJudged, Outcome
 from .gate_files import Gates
 from .lacking_networks import check_networks

@@ -28,8 +28,8 @@ from ...results.saved import key_of
 from ...results.values import without_blank_frames
 from ...samples.frame_format import size_of
 from ...scoring.workers import TaskProgress, in_parallel
+from ..checks import tolerated_samples
 from ..corrections import Rule
-from ..counts.missing_samples import tolerated_samples
 from ..paired_values import PairedValues
 from .added_noise import measure_with_noise
 from .aligned_results import AlignedResults

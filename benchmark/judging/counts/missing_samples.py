@@ -13,10 +13,9 @@ from ...artefacts.detectors import ItemRow
 from ...artefacts.faults import MISSING
 from ...results.saved import key_of
 from ...samples.frame_format import is_readable
-from ...samples.manifest import MAX_DAMAGED_SHARE
-from ...stats import ROUNDING, sign_test
+from ...stats import sign_test
 from ..align.aligned_results import AlignedResults
-from ..checks import FAILED, UNDECIDED
+from ..checks import FAILED, UNDECIDED, tolerated_samples
 from ..evidence import Check, MissingSamples, count_check
 
 #: A sample of the base, and its partner in the student if there is one.
@@ -126,8 +125,3 @@ def _gaps_in(prompt: str, pairs: Sequence[Pair], results: AlignedResults) -> lis
         elif frames < base_frames - 1:  # tools that convert clips often lose one frame
             gaps.append(Gap(prompt, Lack.SHORT, 1 - frames / base_frames))
     return gaps
-
-
-def tolerated_samples(total: int) -> float:
-    """Return how many of `total` samples may be odd without ruling out a pass."""
-    return MAX_DAMAGED_SHARE * total + ROUNDING
