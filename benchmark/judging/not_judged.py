@@ -12,7 +12,7 @@ from collections.abc import Iterator, Sequence
 
 from pdmd.errors import listed
 
-from ..artefacts.faults import MISSING
+from ..artefacts.faults import MISSING, NOISY
 from ..metrics.table import TOPICS, compares_seeds, plain_title, spec
 from ..results.saved import SavedResult, bench_command
 from ..results.schema import STATISTICS
@@ -41,6 +41,7 @@ def check_not_judged(aligned: Aligned, gates: Gates, outcomes: Sequence[Outcome]
     if not gates.allows(MISSING):  # a user who accepts missing samples also accepts samples without a usable partner
         checks += _unreadable_in_base(results)
         checks += _samples_without_partner(results)
+    if not gates.allows(NOISY):
         checks += _flow_hidden_by_grain(aligned, outcomes)
     if gates.includes_defaults:  # with extends = "none", the user has chosen what is judged
         checks += _diversity_without_seeds(results, gates, outcomes)
@@ -147,7 +148,7 @@ def _flow_hidden_by_grain(aligned: Aligned, outcomes: Sequence[Outcome]) -> Iter
         total = len(values.ids) + len(left_out)
         if values.metric in gated and len(left_out) > tolerated_samples(total):
             text = f"grain hides the motion in {len(left_out)} of {total} prompts"
-            advice = f"judge the motion of {listed(sorted(left_out))} by eye, or compare clips with less grain"
+            advice = f"judge the motion of {listed(sorted(left_out))} by eye; to accept the grain, allow {NOISY!r}"
             yield Check("grain", UNDECIDED, text, evidence=NotJudged(advice))
 
 
