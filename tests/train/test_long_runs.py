@@ -5,6 +5,7 @@ PDMD_STEPS and PDMD_CLIPS are the lengths; `nox -s torture` uses 10,000 steps an
 
 import json
 import logging
+import mmap
 import os
 from collections.abc import Callable
 from pathlib import Path
@@ -49,19 +50,23 @@ def footprint() -> tuple[int, int]:
 
 def check_flat(work: Callable[[Callable[[], None]], object], tmp_path: Path) -> None:
     """Do the work in a new process. It regularly calls a function that measures memory and open files. The maximum over
-    the last fifth of these calls must not exceed the one over the second fifth."""
+    the last fifth of these calls must not exceed the one over the second fifth.
+
+    Work that collects a result returns its size in bytes, as an int. Three fifths of it come between those two maxima.
+    """
 
     def watched() -> None:
         logging.disable(logging.DEBUG)  # pytest would keep the records that torch makes for each checkpoint
         seen: list[tuple[int, int]] = []
-        work(lambda: seen.append(footprint()))
-        (tmp_path / "seen").write_text(json.dumps(seen))
+        returned = work(lambda: seen.append(footprint()))
+        (tmp_path / "seen").write_text(json.dumps([seen, returned if isinstance(returned, int) else 0]))
 
     assert Process(watched).end() == DONE
-    seen = np.array(json.loads((tmp_path / "seen").read_text()))
+    footprints, result_bytes = json.loads((tmp_path / "seen").read_text())
+    seen = np.array(footprints)
     fifth = len(seen) // 5
     (pages, files), (last_pages, last_files) = (part.max(0) for part in (seen[fifth : 2 * fifth], seen[-fifth:]))
-    assert last_pages < (1 + GROWTH) * pages
+    assert last_pages < (1 + GROWTH) * pages + 3 / 5 * result_bytes / mmap.PAGESIZE
     assert last_files <= files + SPARE
 
 
@@ -113,5 +118,6 @@ def test_measuring_many_is_flat(suite, tmp_path):
         scored = score(media, scorer, lambda *_: call())
         assert all(metric.n == CLIPS for metric in scored.metrics)
         assert len(scored.metrics) == 5
+        return sum(len(item.signature) for item in scored.items)  # they are kept until the result is written
 
     check_flat(measure, tmp_path)
