@@ -180,7 +180,8 @@ def doubt_words(change: Change, is_beyond_margin: bool) -> str:
         return f"its {noun or _topic(change)} is uncertain ({figure})"
     lost = "it probably lost" if change.shows_a_loss else "it may have lost"
     if noun:
-        return f"{lost} {100 - percent:.0f} % of the {noun}"
+        decimals = 1 if percent > 99 else 0  # a very narrow margin would otherwise give "lost 0 %"
+        return f"{lost} {100 - percent:.{decimals}f} % of the {noun}"
     if change.metric in SIMILARITIES:
         return f"{lost} diversity ({_difference(change)})"
     return f"its {_topic(change)} {'is probably' if change.shows_a_loss else 'may be'} worse ({_difference(change)})"

@@ -194,3 +194,11 @@ def test_the_distance_to_the_base_tells_another_style_from_another_draw(tmp_path
     again, styled = (student.comparison for student in students)
     assert again.distance.low < 0 < again.distance.high < styled.distance.low
     assert styled.verdict == "passed"
+
+
+def test_a_loss_of_less_than_one_percent_is_not_called_zero(tmp_path) -> None:
+    (tmp_path / "narrow.toml").write_text(f"[gate.{FLOW}]\nmargin = 0.001\n")
+    scatter = np.tile([1.1, 1 / 1.1], 110)
+    base = write(tmp_path / "base", {FLOW: MOSTLY_SLOW * scatter})
+    student = write(tmp_path / "student", {FLOW: 0.997 * MOSTLY_SLOW / scatter})
+    assert "lost 0.3 % of the" in pdmd.compare(base, student, gates="narrow.toml", quiet=True).summary[0]
