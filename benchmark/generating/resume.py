@@ -195,7 +195,7 @@ def _follow_edited_list(generation: Generation, out: Path, wanted: Mapping[str, 
     if moves:
         _move_samples(out, listed, moves)
         renamed = [key for key, sample in moves.items() if sample.file != listed[key].file]
-        if renamed:
+        if renamed and not generation.may_change_unseen:  # a user's code usually has to make them again anyway
             example = f"{listed[renamed[0]].file} is now {moves[renamed[0]].file}"
             log(f"{out}: keeping {count(len(renamed), 'sample')} of unchanged prompts under new names: {example}")
 

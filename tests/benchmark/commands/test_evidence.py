@@ -103,6 +103,12 @@ def test_an_upgrade_costs_none_of_the_bases_clips_until_that_model_is_judged(tmp
     assert sampled(base="pans-1-steps") == ["pans-2-steps"]  # although its result has today's versions by now
 
 
+def test_a_function_that_is_sampled_anew_says_why(tmp_path, capfd) -> None:
+    for is_repeated in False, True:
+        bench([Counted("student")], tmp_path)
+        assert ("student runs your code, so it is sampled anew" in capfd.readouterr().err) == is_repeated
+
+
 def test_a_second_student_costs_none_of_the_clips_of_a_function_that_is_the_base(tmp_path, written) -> None:
     for student in "first", "second", "second":
         bench([Counted("teacher"), Counted(student)], tmp_path)
