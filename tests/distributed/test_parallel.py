@@ -43,6 +43,7 @@ from tests.support.forks import DONE, KILLED, Process, train_together
 from tests.support.hostile_inputs import flipped
 from tests.support.parallel_runs import CUT, LORA, RUNS, SMALL, finish, same_losses, start, two_train
 from tests.support.trainers import trainer_at
+from tests.support.versions import needs
 
 
 def signal_last(number: int) -> Callable[[], object]:
@@ -172,6 +173,7 @@ def test_two_processes_train_two_networks_or_several_sizes_as_one_does(tmp_path,
 
 
 @pytest.mark.long
+@needs("context")
 def test_four_processes_in_groups_of_two_train_as_one_does(tmp_path):
     """With `context=2`, each group has its own rows, and splits their tokens. The second phase starts from a pool that
     the groups sample together."""

@@ -14,6 +14,7 @@ import transformers
 
 from tests.support import stock_pipelines as tiny
 from tests.support.stock_pipelines import CLIP, IMAGE, ROPE_AXES, SHORT_PROMPTS, TWO_HEADS, WIDTH, Built
+from tests.support.versions import skip_before
 
 SHORT_IMAGE, SHORT_CLIP = IMAGE | {"call": SHORT_PROMPTS}, CLIP | {"call": SHORT_PROMPTS}
 #: The sizes of a transformer that is built like FLUX.1's, and of one that is built like Wan's.
@@ -510,6 +511,7 @@ def cosmos3() -> Built:
 
 def easyanimate() -> Built:
     """In diffusers, it fails without a negative prompt."""
+    skip_before("transformers", "4.57")  # its Qwen2-VL has no configuration for the text alone
     net = diffusers.EasyAnimateTransformer3DModel(
         **TWO_HEADS, in_channels=4, out_channels=4, time_embed_dim=8, text_embed_dim=WIDTH, num_layers=1, patch_size=2
     )

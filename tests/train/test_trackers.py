@@ -27,6 +27,7 @@ from pdmd.train import tracker_clients, trackers
 from pdmd.train.tracker_clients import MlflowClient
 from tests.support.forks import DONE, KILLED, Process, train_together
 from tests.support.trackers import LOCAL_TRACKERS, mlflow_curve, mlflow_runs, wandb_records, wandb_values
+from tests.support.versions import skip_before
 from tests.support.wandb_server import ENTITY, WandbServer, serving_wandb
 
 SHORT = "generator_steps=6 batch=16 pool=32 fits=1 checkpoint_every=2 keep=9 probe_every=0".split()
@@ -147,6 +148,7 @@ def test_both_trackers_get_the_settings_the_metrics_and_the_previews(cli, tmp_pa
 
 @pytest.mark.integration
 def test_repeated_updates_arrive_once_and_a_changed_setting_is_shown(cli, tmp_path, capfd):
+    skip_before("wandb", "0.28.2")  # an older one loses a resumed offline job's updates, and pdmd warns of that
     assert cli(*TRAIN, WANDB, MLFLOW) == 0
     go_back_to_step_2(tmp_path)
     assert cli(*RESUME, WANDB, MLFLOW) == 0
@@ -405,6 +407,7 @@ def test_a_second_training_with_one_mlflow_id_gets_its_own_run(job, monkeypatch,
 
 
 def test_a_disabled_job_says_so_and_leaves_its_updates_for_a_later_job(job, tmp_path, monkeypatch, capfd):
+    skip_before("wandb", "0.28.2")  # an older one loses a resumed offline job's updates, and pdmd warns of that
     for mode, steps in ("disabled", range(1, 3)), ("offline", range(3, 4)), ("disabled", range(4, 6)):
         monkeypatch.setenv("WANDB_MODE", mode)
         job("wandb", steps)

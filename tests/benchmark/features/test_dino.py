@@ -15,6 +15,7 @@ from pdmd.errors import UserError
 from pdmd.io.libraries.installed import is_before
 from tests.acceptance import stand_ins
 from tests.support.simulation.card import card
+from tests.support.versions import skip_before
 
 DINOV2 = weights.find("dinov2", {})  # when this module is read, the caches are still the user's
 
@@ -82,6 +83,7 @@ def meta_names(state: dict[str, torch.Tensor]) -> dict[str, torch.Tensor]:
 
 @pytest.mark.integration
 def test_dinov3_is_transformers_own_network(state, encoder, images, parity) -> None:
+    skip_before("transformers", "4.56")  # the first with DINOv3
     with torch.random.fork_rng(devices=[]):
         net = transformers.DINOv3ViTModel(transformers.DINOv3ViTConfig(num_register_tokens=4)).eval()
     prefix = "" if any(name.startswith("model.") for name in net.state_dict()) else "model."  # by its version

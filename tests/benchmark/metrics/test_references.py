@@ -29,7 +29,7 @@ from pdmd.benchmark.features.vbench import VBench
 from pdmd.benchmark.metrics.dynamic_degree import Dynamic
 from pdmd.benchmark.scoring.single_metric import dynamic_verdict
 from tests.support.exact_clips import write_exact
-from tests.support.versions import skip_without
+from tests.support.versions import skip_before, skip_without
 
 pytestmark = pytest.mark.filterwarnings("ignore::UserWarning")  # VBench and lpips call torch in old ways
 
@@ -289,6 +289,7 @@ def mean_distance(net: lpips.LPIPS, images: list[np.ndarray]) -> float:
 def dinov3(tmp_path, monkeypatch) -> torch.nn.Module:
     """transformers' ViT-S with two of its twelve blocks, saved in the folder `dinov3`."""
     skip_without("dinov3")
+    skip_before("transformers", "4.56")  # the first with DINOv3
     monkeypatch.setitem(dino.SIZES, (384, 2), dino.SIZES[384, 12])
     monkeypatch.setattr(timm, "create_model", partial(timm.create_model, depth=2))
     config = transformers.DINOv3ViTConfig(num_register_tokens=4, num_hidden_layers=2)

@@ -19,6 +19,7 @@ from pdmd.teachers.sources.quantised import scaled
 from tests.support.random_students import student_of
 from tests.support.round_trip import card_code, difference, run_card
 from tests.support.stock_outputs import assert_same, latents, weights
+from tests.support.versions import skip_without
 
 UNET_WEIGHTS = "unet/diffusion_pytorch_model.safetensors"
 
@@ -64,6 +65,7 @@ def test_the_settings_for_a_single_file_are_checked_like_those_for_a_folder(chec
     """These checks read a folder's parts, which a single file has only once it is converted."""
     command = "train", "--teacher", checkpoint("sd15"), "--set", "checkpointing=true"
     assert cli(*command, "--dry-run") == 0
+    skip_without("attention")
     assert cli(*command, "--set", "attention=cudnn", "--set", "dtype=float32") == 2
     assert "attention=cudnn" in capsys.readouterr().err
 
