@@ -27,7 +27,6 @@ import dataclasses
 import json
 import os
 import shlex
-import shutil
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
@@ -47,7 +46,7 @@ from pdmd.config.run_record.run_config import (
 from pdmd.distributed import processes
 from pdmd.errors import UserError
 from pdmd.io.console.once import log_once_per_command
-from pdmd.io.files import check_new, identity_without_path, lock_folder, parse_json, write_bytes
+from pdmd.io.files import check_new, identity_without_path, lock_folder, parse_json, remove_folder, write_bytes
 from pdmd.io.libraries.installed import version_of
 from pdmd.io.libraries.requirements import problem_of
 from pdmd.io.records import differences
@@ -416,7 +415,7 @@ class Run:
         """Remove the best students of the steps after `later_than`, by default all. A resumed run makes them again."""
         if self._is_writer:
             for path in best_students(self.folder, later_than):
-                shutil.rmtree(path)
+                remove_folder(path)
 
     def close(self) -> None:
         if self._tensorboard is not None:

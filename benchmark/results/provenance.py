@@ -69,7 +69,7 @@ class Provenance(Section):
     @property
     def flow_name(self) -> str:
         """The name of the estimator of the optical flow, such as "raft_large"; empty if there is none."""
-        return (self.flow or {}).get("name", "")
+        return str((self.flow or {}).get("name", ""))
 
     @property
     def estimators(self) -> dict[str, Mapping[str, Any]]:

@@ -180,7 +180,10 @@ def check_no_checkpoint(folder: Path) -> None:
 
 def _is_unused_folder(folder: Path) -> bool:
     """Return whether a folder is empty, or has only what a process that was killed at its start leaves behind."""
-    return folder.is_dir() and all(path.name == LOCK or path.match(PART) for path in folder.iterdir())
+    if not folder.is_dir():
+        return False
+    leftovers = {folder / LOCK, *folder.glob(PART), *folder.glob(f"{WRITE_TEST}*")}
+    return leftovers.issuperset(folder.iterdir())
 
 
 def temporary_path(path: Path) -> Path:
@@ -309,6 +312,11 @@ def whole_folder(path: Path) -> Iterator[Path]:
         part.rename(path)
     finally:
         shutil.rmtree(part, ignore_errors=True)
+
+
+def remove_folder(path: Path) -> None:
+    """Delete a folder. It gets a temporary name first, so that a killed process leaves no half of it under its name."""
+    shutil.rmtree(path.rename(temporary_path(path)))
 
 
 def remove_abandoned_parts(path: Path) -> None:

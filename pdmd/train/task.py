@@ -11,6 +11,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
+from safetensors import SafetensorError
 from torch import nn
 
 from pdmd.config import Config
@@ -124,6 +125,8 @@ def write_student(task: Task, trainer: Trainer, to: Path, gap: float | None = No
     except OSError as error:
         advice = "move it away" if isinstance(error, FileExistsError) else "make room"
         raise UserError(f"cannot write {to}: {error.strerror}; {advice} and use --resume") from error
+    except SafetensorError as error:  # safetensors reports a full disk in this way
+        raise UserError(f"cannot write {to}: {error}; make room and use --resume") from error
     processes.barrier()  # in the next collective on GPUs, the other ranks could time out while rank 0 still writes
 
 

@@ -100,6 +100,10 @@ def vocabulary_as_pointer(model: Path) -> None:
     (model / "tokenizer/tokenizer.json").write_text(pointer)
 
 
+def endless_layers(model: Path) -> None:
+    change_json(model / "text_encoder/config.json", num_layers=10**30)
+
+
 def shards_of_bin(model: Path) -> None:
     into_shards(model, safe_serialization=False)
 
@@ -173,6 +177,7 @@ FAULTS = {
     "a timestep as the boundary": ("wan2.2", with_index(boundary_ratio=875), "between 0 and 1"),
     "unnamed transformer": ("wan2.2", with_index(boundary_ratio=None, transformer_2=[None, None]), "does not name"),
     "one transformer": ("wan2.1", with_index(boundary_ratio=0.8), "no transformer_2"),
+    "endless layers": ("wan2.1", endless_layers, "at most 10,000 layers"),
     "no autoencoder": ("wan2.1", lambda model: shutil.rmtree(model / "vae"), "lacks vae"),
 }
 

@@ -43,11 +43,14 @@ PRECISION = re.compile(r"(fp|bf|float|bfloat)(16|32)")
 ZIP_MARK = b"PK"
 #: Tensors are compared in chunks of this many values, since a text encoder's embeddings alone can take 4 GB.
 CHUNK = 2**20
+#: The deepest published networks have about a hundred layers.
+MAX_LAYERS = 10_000
 
 
 def check_parts(name: str, files: PipelineFolder) -> None:
     """Raise UserError if the small files of the model `name` show that a part is missing, unused or unusable."""
     _check_classes(name, files)
+    _check_depths(files)
     if files.is_modular or "config.json" in files.names:  # their parts need not lie in subfolders
         return
     if lacking := files.lacking(weights=False):
@@ -81,6 +84,17 @@ def _check_classes(name: str, files: PipelineFolder) -> None:
         is_from_hub = "/" in kernel or ("flash" in kernel and not find_spec("flash_attn"))
         if is_from_hub and os.environ.get("USE_HUB_KERNELS", "").upper() not in ("1", "ON", "YES", "TRUE"):
             raise UserError(f"the {part} of {name} runs {kernel} from the hub; to allow that: USE_HUB_KERNELS=YES")
+
+
+def _check_depths(files: PipelineFolder) -> None:
+    """Raise UserError if a damaged configuration asks for so many layers that building them would never end."""
+    for part in files.parts:
+        for key, value in files.config(f"{part}/config.json").items():
+            if key.endswith(("layers", "blocks", "per_block")) and isinstance(value, int) and value > MAX_LAYERS:
+                raise UserError(
+                    f"{files.path / part / 'config.json'} has {key} = {value}, but a network may have at most "
+                    f"{MAX_LAYERS:,} layers; copy that file from the original model"
+                )
 
 
 def _check_second_transformer(name: str, files: PipelineFolder) -> None:

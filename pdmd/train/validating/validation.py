@@ -8,7 +8,6 @@ The teacher's metrics on the same prompts are the "reference", and a student's "
 the reference. In the settings and in the log, "probe" means validation, and "fake" means the critic.
 """
 
-import shutil
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
@@ -18,6 +17,7 @@ from torch import Tensor, nn
 
 from pdmd.distributed import processes
 from pdmd.errors import OutOfMemory, UserError, during
+from pdmd.io.files import remove_folder
 from pdmd.io.prompt_files.prompt_file import Log
 from pdmd.plan import WARM_START
 from pdmd.run import Run
@@ -189,7 +189,7 @@ def _save_if_best(run: Run, trainer: RunTrainer, best: tuple[Path, float] | None
         return
     write_student(trainer.task, trainer, folder, gap)
     if processes.rank() == 0:
-        shutil.rmtree(best_folder)
+        remove_folder(best_folder)
 
 
 def _remove_best_unless_better(

@@ -14,8 +14,10 @@ from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.suites import get_suite
 from pdmd.config import make_config
 from pdmd.errors import UserError
+from pdmd.io.files import WRITE_TEST
 from pdmd.io.markers import TEXT_MARKER
 from pdmd.run import Run
+from pdmd.teachers.sources.run_layout import PROBE_FILE
 from pdmd.train.loop import train
 from pdmd.train.preparation import prepare
 from pdmd.train.reporter import Reporter
@@ -101,6 +103,23 @@ def measured(folder: Path):
     created = json.loads(result)["provenance"]["created"].encode()
     assert result.count(created) == 1
     return {path: TEXT_MARKER.sub(b"", content.replace(created, b"")) for path, content in made.items()}
+
+
+@pytest.mark.fault("training killed")
+def test_a_run_that_was_killed_while_it_tried_its_folder_starts_again(tmp_path):
+    (tmp_path / "run" / f"{WRITE_TEST}abc").mkdir(parents=True)
+    assert Run.create(tmp_path / "run", CONFIG).config == CONFIG
+
+
+@pytest.mark.fault("training killed")
+def test_a_best_student_that_is_half_deleted_does_not_keep_its_name(tmp_path, monkeypatch):
+    run = Run.create(tmp_path / "run", CONFIG)
+    best = run.folder / "best-000010"
+    best.mkdir()
+    (best / PROBE_FILE).write_text('{"step": 10, "gap": 0.1}')
+    monkeypatch.setattr("shutil.rmtree", lambda folder: (folder / PROBE_FILE).unlink())  # as if killed after one file
+    run.forget_best()
+    assert not best.exists()
 
 
 @pytest.mark.fault("training killed")
