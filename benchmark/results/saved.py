@@ -79,6 +79,8 @@ def with_rows(file: Path, loaded: Result) -> SavedResult:
     refuse_pointers(filter(Path.is_file, needed))  # Git LFS leaves pointers in place of files that it has not fetched
     unescaped = upgrade.has_unescaped_cells(loaded.provenance)
     items = read_csv(file.with_name("items.csv"), ITEM_COLUMNS, unescaped)
+    if loaded.has_prompts:  # the samples of the Gaussian mixture are points, which have no size
+        _check_sizes(file.with_name("items.csv"), items)
     prompts_file = file.with_name("prompts.csv")
     prompts = read_csv(prompts_file, ("id",), unescaped) if prompts_file.is_file() else ()
     provenance = records.upgraded(loaded, items, prompts, has_embeddings=file.with_name(embeddings.DINOV2).is_file())
@@ -92,11 +94,21 @@ def with_rows(file: Path, loaded: Result) -> SavedResult:
     return saved
 
 
+def _check_sizes(file: Path, items: Sequence[Mapping[str, str]]) -> None:
+    """Raise UserError unless each row's length, height and width are whole numbers."""
+    for row in items:
+        for column in "frames", "height", "width":
+            if not (row[column].isdecimal() and len(row[column]) < 10):
+                raise UserError(f"{file} has {row[column][:20]!r} in its column {column}; run the benchmark again")
+
+
 def _check_complete(file: Path, loaded: Result) -> None:
     """Check the types of the parts of result.json that the schema leaves open. Raises UserError if one is wrong."""
     parts = [loaded.generation.get(part, {}) for part in ("model", "suite", "prompts", "first_frames", "media")]
-    parts += [loaded.provenance.get(part) or {} for part in ("git", "packages")]
-    if not all(isinstance(part, Mapping) for part in parts) or not isinstance(loaded.made.model.paired, list | tuple):
+    parts += [loaded.provenance.get(part) or {} for part in ("git", "packages", "flow")]
+    are_objects = all(isinstance(part, Mapping) for part in parts)
+    has_damaged_text = loaded.made.has_damaged_text or loaded.measured.has_damaged_text
+    if not are_objects or has_damaged_text or not isinstance(loaded.made.model.paired, list | tuple):
         raise UserError(f"{file} is not a complete result; run the benchmark again")
 
 

@@ -23,6 +23,7 @@ from pdmd.benchmark.samples.manifest import NotASample
 from pdmd.benchmark.suites import get_suite
 from pdmd.errors import UserError
 from pdmd.media import write_png
+from tests.support import result_folders
 from tests.support.result_folders import flow, write
 
 SCHEMA = json.loads(files("pdmd.benchmark").joinpath("result.schema.json").read_text(encoding="utf-8"))
@@ -193,3 +194,22 @@ def test_a_result_gives_each_sampling_setting_under_its_own_name(tmp_path) -> No
     folder = write(tmp_path / "model", flow(0), change=lambda content: content["generation"]["model"].update(settings))
     sampling = read_saved(folder).result.sampling
     assert {name: getattr(sampling, name) for name in settings} == settings
+
+
+@pytest.mark.parametrize(
+    ("keys", "value"), [(("provenance", "flow"), 3), (("generation", "model", "domain"), ["open"])]
+)
+def test_a_value_of_the_wrong_type_is_refused(tmp_path, keys, value) -> None:
+    folder = result_folders.write(
+        tmp_path / "a", result_folders.flow(0), change=lambda content: result_folders.put(*keys)(content, value)
+    )
+    with pytest.raises(UserError, match="not a complete result"):
+        read_saved(folder)
+
+
+def test_a_length_that_is_no_number_is_refused(tmp_path) -> None:
+    def damage(rows: list[list[object]]) -> None:
+        rows[0][4] = "long"
+
+    with pytest.raises(UserError, match="'long' in its column frames"):
+        read_saved(result_folders.write(tmp_path / "a", result_folders.flow(0), rows=damage))
