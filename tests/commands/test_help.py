@@ -1,5 +1,6 @@
 """Every command's help lists each option once, fits a narrow terminal, and has valid examples."""
 
+import inspect
 import re
 import shlex
 from collections.abc import Iterable
@@ -32,6 +33,15 @@ def test_every_option_is_listed_once(name: str) -> None:
         r"^  (--[\w-]+)", re.split("Common options:|Examples:", help_of(name), maxsplit=1)[1], re.MULTILINE
     )
     assert sorted(listed) == sorted(option.opts[0] for option in options if not option.hidden)
+
+
+@pytest.mark.parametrize("name", COMMANDS)
+def test_an_option_that_is_spelt_like_its_metavar_states_its_name(name: str) -> None:
+    """Otherwise typer 0.27 takes the metavar for the name, and --model becomes --MODEL."""
+    for parameter in inspect.signature(COMMANDS[name].callback).parameters.values():
+        for option in getattr(parameter.annotation, "__metadata__", ()):
+            if isinstance(option, typer.models.OptionInfo) and option.metavar == parameter.name.upper():
+                assert option.default == f"--{parameter.name}"
 
 
 @pytest.mark.parametrize("name", COMMANDS)

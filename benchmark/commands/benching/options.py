@@ -47,6 +47,7 @@ class Options:
     model: Annotated[
         list[str] | None,
         typer.Option(
+            "--model",  # typer 0.27 would name the option after its metavar, as --MODEL
             metavar="MODEL",
             help="A model to measure: a run, a checkpoint, a student, a pipeline's folder or hub id, or a built-in "
             "teacher. Repeatable.  [the newest finished run, with its teacher]",
