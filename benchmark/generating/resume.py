@@ -47,7 +47,8 @@ def resume(generation: Generation, out: Path, wanted: Mapping[str, tuple[Prompt,
     # In two rare cases a sample is still good although its identity has changed. It then gets the new identity.
     if adopted := with_todays_identities(_listed_samples(out), generation, wanted, out):
         _write_manifest(out / "manifest.jsonl", adopted)
-    _follow_edited_list(generation, out, wanted)
+    if not generation.may_change_unseen:  # after an edit of the prompts, a user's code makes all samples anew
+        _follow_edited_list(generation, out, wanted)
     record = generation.record()
     has_wanted_samples = any(sample.identity in wanted for sample in _listed_samples(out))
     if not has_wanted_samples:
@@ -195,7 +196,7 @@ def _follow_edited_list(generation: Generation, out: Path, wanted: Mapping[str, 
     if moves:
         _move_samples(out, listed, moves)
         renamed = [key for key, sample in moves.items() if sample.file != listed[key].file]
-        if renamed and not generation.may_change_unseen:  # a user's code usually has to make them again anyway
+        if renamed:
             example = f"{listed[renamed[0]].file} is now {moves[renamed[0]].file}"
             log(f"{out}: keeping {count(len(renamed), 'sample')} of unchanged prompts under new names: {example}")
 

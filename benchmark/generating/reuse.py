@@ -57,8 +57,7 @@ def drop_outdated_samples(generation: Generation, out: Path) -> Versions:
         place = set_outdated_aside(out)
         note(f"{out} had samples that may be from another version of {changed}; they are now in {place}")
     elif generation.may_change_unseen and has_samples(out) and not is_resumed:
-        place = set_outdated_aside(out)
-        note(f"{generation.model.name} runs your code, so it is sampled anew; its last samples are now in {place}")
+        set_outdated_aside(out)  # without a note, since every repeated command of such a model does this
     if generation.may_change_unseen:
         write_text(flag, series)
     return today

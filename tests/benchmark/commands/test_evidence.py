@@ -103,10 +103,11 @@ def test_an_upgrade_costs_none_of_the_bases_clips_until_that_model_is_judged(tmp
     assert sampled(base="pans-1-steps") == ["pans-2-steps"]  # although its result has today's versions by now
 
 
-def test_a_function_that_is_sampled_anew_says_why(tmp_path, capfd) -> None:
-    for is_repeated in False, True:
+def test_the_repeated_benchmark_of_a_function_keeps_its_last_samples_without_a_note(tmp_path, capfd) -> None:
+    for _ in range(2):
         bench([Counted("student")], tmp_path)
-        assert ("student runs your code, so it is sampled anew" in capfd.readouterr().err) == is_repeated
+    assert "note:" not in capfd.readouterr().err
+    assert len(list(tmp_path.glob("student/earlier/outdated/media/*"))) == len(PROMPTS)
 
 
 def test_a_second_student_costs_none_of_the_clips_of_a_function_that_is_the_base(tmp_path, written) -> None:

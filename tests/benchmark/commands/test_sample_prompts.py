@@ -159,9 +159,22 @@ def test_a_changed_function_keeps_no_sample_of_an_edited_list(cli) -> None:
     assert Path("out/manifest.jsonl").read_text() == Path("fresh/manifest.jsonl").read_text()
 
 
-@pytest.mark.parametrize(("texts", "moved"), [(TEXTS[:1] + TEXTS[2:], 3), (TEXTS[:-1], 0), ([*TEXTS, TEXTS[0]], 0)])
-def test_prompts_whose_seeds_change_with_their_line_are_announced(cli, capfd, texts, moved: int) -> None:
-    command = "sample", "my.py:picture", "--prompts=prompts.txt"
+@pytest.mark.parametrize("seeds", [(), ("--seed=4",)])
+def test_an_edited_list_neither_renames_a_functions_samples_nor_promises_to_keep_them(cli, capfd, seeds) -> None:
+    command = "sample", "my.py:picture", "--prompts=prompts.txt", *seeds
+    assert cli(*command) == 0
+    before = {path.name: path.read_bytes() for path in Path("samples/media").iterdir()}
+    Path("prompts.txt").write_text("\n".join(TEXTS[:1] + TEXTS[2:]))
+    assert cli(*command) == 0
+    assert "unchanged prompt" not in capfd.readouterr().err
+    assert {path.name: path.read_bytes() for path in Path("samples/earlier/outdated/media").iterdir()} == before
+
+
+@pytest.mark.parametrize(("texts", "moved"), [(EDITS["deleted"], 6), (EIGHT[:-1], 0), ([*EIGHT, EIGHT[0]], 0)])
+@pytest.mark.integration
+def test_prompts_whose_seeds_change_with_their_line_are_announced(cli, capfd, tiny, texts, moved: int) -> None:
+    command = "sample", tiny("wan2.1"), "--frames=1", "--steps=1", "--prompts=prompts.txt"
+    Path("prompts.txt").write_text("\n".join(EIGHT))
     assert cli(*command) == 0
     Path("prompts.txt").write_text("\n".join(texts))
     capfd.readouterr()
