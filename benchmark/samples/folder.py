@@ -33,10 +33,17 @@ from .clips_and_images import (
     previews_among,
     videos_beside_shared_frames,
 )
-from .inventory import Inventory, SampleKind
+from .inventory import UNLISTED_IMAGE, UNREAD_VIDEO, Inventory, SampleKind
 from .listing import TOP, Directory, list_folder
 from .manifest import MANIFEST_FILE, Sample, is_foreign
-from .recorded import Manifests, inventory_by_manifest, knows_only_by_name, manifests_above, read_manifests
+from .recorded import (
+    Manifests,
+    check_lists_all,
+    inventory_by_manifest,
+    knows_only_by_name,
+    manifests_above,
+    read_manifests,
+)
 from .sample_folder import read_record
 
 MODEL_FILES = ("model_index.json", "student.json", "metrics.jsonl")  # files that show a pipeline, a student or a run
@@ -79,13 +86,19 @@ class Folder:
         """Return what each file is, for a suite that reads this kind of samples. The folder's manifest decides that,
         and without a manifest the files themselves do.
 
-        Raises UserError if there is no such folder or no such sample, and for a damaged manifest.
+        Raises UserError if there is no such folder or no such sample, and for a damaged or incomplete manifest.
         """
         if not self.path.is_dir():
             raise UserError(f"{self.path}: there is no such folder")
-        if self.manifests:
-            return inventory_by_manifest(self.listing, self.manifests, kind)
-        return self.with_any_sample(self.clips if kind == "clip" else self.images)
+        if not self.manifests:
+            return self.with_any_sample(self._by_files(kind))
+        inventory = inventory_by_manifest(self.listing, self.manifests, kind)
+        if inventory.leaves_out(UNREAD_VIDEO, UNLISTED_IMAGE):
+            check_lists_all(self.manifests, inventory, self._by_files(kind))
+        return inventory
+
+    def _by_files(self, kind: SampleKind) -> Inventory:
+        return self.clips if kind == "clip" else self.images
 
     @cached_property
     def listing(self) -> Directory:
@@ -105,7 +118,7 @@ class Folder:
     def _base_files(self, kind: SampleKind) -> frozenset[str]:
         """Return the names of the base's samples, which decide how an ambiguous file of this folder is read."""
         if self.base:
-            return frozenset((self.base.clips if kind == "clip" else self.base.images).files)
+            return frozenset(self.base._by_files(kind).files)
         if self.stored_samples:
             # A source's frames are no clip, even if the stored base lists them. Read like that, any student would pass.
             sources = {name for name, folder in self.listing.all_subfolders.items() if has_videos_of_seeds(folder)}

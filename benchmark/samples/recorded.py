@@ -1,7 +1,7 @@
 """Finds the samples of a folder that lists them in a manifest, so that the benchmark need not guess from file names.
 
 `read_manifests` reads the lists. `inventory_by_manifest` then says of each file in the folder whether it is a sample,
-or is left out and why.
+or is left out and why. `check_lists_all` refuses a folder that has samples which no list knows.
 
 A user may write a manifest.jsonl for another tool's samples. pdmd itself writes these files:
 
@@ -24,8 +24,10 @@ from dataclasses import dataclass, replace
 from pathlib import Path, PurePosixPath
 from typing import Any
 
-from pdmd.errors import UserError
+from pdmd.errors import UserError, listed
 from pdmd.io.outputs import EARLIER
+from pdmd.io.prompt_files.prompt_file import count
+from pdmd.media import path_inside
 
 from .clips_and_images import previews_among, second_copies, why_no_picture
 from .inventory import (
@@ -39,7 +41,16 @@ from .inventory import (
     SampleKind,
 )
 from .listing import Directory, File
-from .manifest import MANIFEST, MANIFEST_FILE, OTHER_SAMPLES, RANK_MANIFESTS, Sample, read_manifest, with_relative_paths
+from .manifest import (
+    MANIFEST,
+    MANIFEST_FILE,
+    OTHER_SAMPLES,
+    RANK_MANIFESTS,
+    Sample,
+    is_file,
+    read_manifest,
+    with_relative_paths,
+)
 from .record import GenerationRecord
 from .sample_folder import read_record
 from .vbench_pieces import vbench_pieces
@@ -116,6 +127,8 @@ def inventory_by_manifest(top: Directory, manifests: Manifests, kind: SampleKind
         if file.name in earlier_files:
             why = f"the last command asked for other seeds or prompts; to measure all, name {top.path / MEDIA}"
             left_out.append(LeftOut(file.name, EARLIER_SAMPLE, why))
+        elif manifests.unfinished and file.name.startswith(f"{MEDIA}/"):  # a file is written before its line
+            left_out.append(LeftOut(file.name, EARLIER_SAMPLE, "its command was stopped before it listed the file"))
         elif file in previews:
             left_out.append(LeftOut(file.name, PREVIEW_OF_CLIP, f"is the preview of {previews[file].path.name}"))
         elif manifests.record and file.name in REPORT_PICTURES:
@@ -125,6 +138,38 @@ def inventory_by_manifest(top: Directory, manifests: Manifests, kind: SampleKind
     left_out += _other_seeds_set_aside(manifests)
     notes = [manifests.unfinished] if manifests.unfinished else []
     return Inventory(kind, manifests.samples, frames, left_out, notes=notes)
+
+
+def check_lists_all(manifests: Manifests, inventory: Inventory, by_files: Inventory) -> None:
+    """Raise UserError if the folder has samples that its manifests do not list.
+
+    The manifest may be left from an earlier job, and the listed samples would then be judged in place of the new ones.
+    `inventory` follows the manifests. `by_files` ignores them, and tells samples from previews, grids and copies.
+    """
+    folder = manifests.folder
+    listed_paths = set()
+    for file in inventory.files:
+        if is_file(folder, file):
+            listed_paths.add(path_inside(folder, file).resolve())  # a link gives a file a second name
+    folders_of_listed = {path.parent for path in listed_paths}
+    candidates = set(by_files.files)
+
+    unlisted = set()
+    for entry in inventory.left_out:
+        sample = by_files.frames.get(entry.file, entry.file)  # a frame stands for its folder
+        if entry.reason not in (UNREAD_VIDEO, UNLISTED_IMAGE) or sample not in candidates:
+            continue
+        path = (folder / sample).resolve()
+        is_frames_of_listed_video = path in folders_of_listed
+        if path not in listed_paths and not is_frames_of_listed_video:
+            unlisted.add(sample)
+    if not unlisted:
+        return
+    problem = f"does not list {count(len(unlisted), inventory.kind)} in its folder ({listed(sorted(unlisted))})"
+    remedy = "move such files to another folder"
+    if not manifests.record:  # a user cannot write the checksums of pdmd's own manifest
+        remedy = f"bring the manifest up to date, or {remedy}"
+    raise UserError(f"{folder / MANIFEST_FILE} {problem}; {remedy}")
 
 
 def _other_seeds_set_aside(manifests: Manifests) -> list[LeftOut]:

@@ -56,6 +56,10 @@ def state(folder: Path) -> dict[str, tuple[bytes, int]]:
 
 
 def write_manifest(folder: Path, rows: Sequence[Mapping[str, object]]) -> None:
+    """Write a manifest, and delete the files that it does not list."""
+    for path in folder.iterdir():
+        if path.is_file() and path.name not in [row["file"] for row in rows]:
+            path.unlink()
     (folder / "manifest.jsonl").write_text("".join(json.dumps(row) + "\n" for row in rows))
 
 

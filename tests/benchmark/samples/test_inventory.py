@@ -185,6 +185,60 @@ def test_images_beside_their_animations_are_measured_like_the_base_or_on_request
     assert cli("bench", "--suite", "motion", "--media", "student", "--images") == 2
 
 
+# A user's manifest
+
+
+def with_manifest(folder: Path, listed: str, files: list[str]) -> Path:
+    for scene, file in enumerate(files):
+        ending = Path(file).suffix
+        write(folder / file, picture(scene, ending) if ending == ".png" else clip(scene, ending))
+    (folder / "manifest.jsonl").write_text(json.dumps({"id": "fox", "seed": 0, "file": listed}))
+    return folder
+
+
+def frames_in(folder: str) -> list[str]:
+    return [f"{folder}/frame_{number}.png" for number in range(3)]
+
+
+def test_a_job_does_not_pass_on_the_clips_of_an_old_manifest(tmp_path, cli, capsys) -> None:
+    with_manifest(tmp_path / "base", "run7/fox.mp4", ["run7/fox.mp4"])
+    with_manifest(tmp_path / "student", "run7/fox.mp4", ["run7/fox.mp4", "run8/fox.mp4"])
+    assert cli("compare", "base", "student") == cli("bench", "--suite=motion", "--media=student") == 2
+    assert capsys.readouterr().err.count("does not list 1 clip in its folder (run8/fox.mp4)") == 2
+    assert not list(tmp_path.rglob("items.csv"))
+
+
+@pytest.mark.parametrize(
+    ("kind", "listed", "files", "unlisted"),
+    [
+        ("image", "old.png", ["old.png", "new.png"], "new.png"),
+        ("clip", "old", frames_in("old") + frames_in("new"), "new"),
+        ("clip", "deleted.mp4", ["new.mp4"], "new.mp4"),
+    ],
+)
+def test_any_kind_of_sample_has_to_be_listed(tmp_path, kind, listed: str, files: list[str], unlisted: str) -> None:
+    with pytest.raises(UserError, match=rf"does not list 1 {kind} .*\({unlisted}\)"):
+        Folder(with_manifest(tmp_path, listed, files)).inventory(kind)
+
+
+@pytest.mark.parametrize(
+    ("kind", "listed", "others"),
+    [
+        ("clip", "fox.mp4", ["fox.png", "fox.gif", "fox-audio.mp4", "input.png"]),
+        ("clip", "fox/video.mp4", frames_in("fox")),
+        ("image", "fox.png", ["fox-before-highres-fix.png", "film.mp4"]),
+    ],
+)
+def test_what_is_no_sample_need_not_be_listed(tmp_path, kind, listed: str, others: list[str]) -> None:
+    assert Folder(with_manifest(tmp_path, listed, [listed, *others])).inventory(kind).files == [listed]
+
+
+def test_a_sample_may_be_listed_through_a_link(tmp_path) -> None:
+    with_manifest(tmp_path, "newest/fox.mp4", ["7/fox.mp4"])
+    (tmp_path / "newest").symlink_to("7")
+    assert clips_in(tmp_path).files == ["newest/fox.mp4"]
+
+
 # What pdmd has recorded
 
 MODEL = """
@@ -268,6 +322,28 @@ def test_media_with_files_from_elsewhere_is_read_by_names_as_ever_and_with_a_war
     inventory = match(tmp_path / "out" / "media", MOTION).inventory
     assert len(inventory.samples) == 4
     assert "does not list all" in inventory.notes[0]
+
+
+@pytest.mark.parametrize("file", ["media/p009-8.mp4", "fox_00002_.mp4"])
+def test_pdmds_own_folder_is_refused_with_a_clip_from_elsewhere(tmp_path, sample, file: str) -> None:
+    assert sample("out") == 0
+    write(tmp_path / "out" / file, clip(0, ".mp4"))
+    with pytest.raises(UserError, match=rf"does not list 1 clip .*\({file}\); move"):
+        clips_in(tmp_path / "out")
+
+
+def test_the_file_whose_line_a_killed_sampling_has_not_written_is_no_reason_to_refuse(tmp_path, sample) -> None:
+    assert sample("out") == 0
+    manifest = tmp_path / "out" / "manifest.jsonl"
+    manifest.write_text("".join(manifest.read_text().splitlines(keepends=True)[:2]))
+    assert len(clips_in(tmp_path / "out").samples) == 2
+
+
+def test_a_benchmark_with_fewer_prompts_and_seeds_leaves_a_folder_that_can_be_read(tmp_path, cli) -> None:
+    command = "bench", "--suite=motion", "--model=pans", "--steps=1", "--out=out"
+    assert cli(*command, "--limit=2", "--seeds=2") == cli(*command, "--limit=1", "--seeds=1") == 0
+    (manifest,) = tmp_path.glob("out/*/manifest.jsonl")
+    assert "1 clip; left out 3 samples of earlier commands" in clips_in(manifest.parent).summary()
 
 
 def test_an_interrupted_sampling_gives_its_samples_and_says_that_it_is_unfinished(tmp_path, sample, monkeypatch):

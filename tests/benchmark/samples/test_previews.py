@@ -1,7 +1,6 @@
 """Videos among images: ComfyUI's Video Combine saves a PNG of the first frame beside each clip, and its copy with sound
 as NAME-audio. Its own nodes write NAME_00001_.mp4, .webm or .webp. A verdict must rest on the clips."""
 
-import json
 from pathlib import Path
 
 import numpy as np
@@ -92,18 +91,11 @@ def test_previews_are_no_samples(tmp_path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("suite", "files", "manifest", "cause"),
-    [
-        (DIVERSITY, ["a.png", "b.png"], False, "--clips"),
-        (MOTION, FRAMES, False, "frames"),
-        (MOTION, ["a.mp4"], True, "manifest.jsonl"),
-    ],
+    ("suite", "files", "cause"), [(DIVERSITY, ["a.png", "b.png"], "--clips"), (MOTION, FRAMES, "frames")]
 )
-def test_a_video_that_is_not_measured_is_named(tmp_path, capsys, suite, files, manifest, cause) -> None:
+def test_a_video_that_is_not_measured_is_named(tmp_path, capsys, suite, files, cause) -> None:
     folder = save(tmp_path / "samples", *files)
     request = Request(suite, (), tmp_path / "bench", [folder])
-    if manifest:
-        (folder / "manifest.jsonl").write_text(json.dumps({"id": "a", "seed": 0, "file": "a.mp4"}) + "\n")
     request.announce(request.match_media())
     assert not capsys.readouterr().err
     save(folder, "fox/out.mp4")
