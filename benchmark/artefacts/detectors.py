@@ -30,7 +30,7 @@ reports/artefacts/README.md in the repository says how the thresholds were chose
 """
 
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 
@@ -61,10 +61,14 @@ ItemRow = Mapping[str, str]  # a row of items.csv, by the names of its columns
 
 @dataclass(frozen=True)
 class Samples:
-    """The `rows` of one result's samples, and in the same order the rows of their `partners` in the other result."""
+    """The `rows` of one result's samples, and in the same order the rows of their `partners` in the other result.
+
+    `other_seed_counts` says how many samples the other result has of each prompt. Without it, it has as many as this.
+    """
 
     rows: Sequence[ItemRow]
     partners: Sequence[ItemRow]
+    other_seed_counts: Mapping[str, int] = field(default_factory=dict)
     _columns: dict[tuple[bool, str], np.ndarray] = field(default_factory=dict, repr=False, compare=False)
 
     def column(self, name: str) -> np.ndarray:
@@ -88,6 +92,14 @@ class Samples:
     def prompt_numbers(self) -> np.ndarray:
         """The position of each sample's prompt among all prompts in alphabetical order (n,)."""
         return np.unique(self.prompts, return_inverse=True)[1]
+
+    def rows_by_prompt(self) -> Iterator[tuple[np.ndarray, int]]:
+        """Yield the indices of each prompt's samples, and how many samples of that prompt both results have."""
+        by_prompt = np.argsort(self.prompt_numbers, kind="stable")
+        prompt_starts = np.flatnonzero(np.diff(self.prompt_numbers[by_prompt])) + 1
+        for rows in np.split(by_prompt, prompt_starts) if self.rows else ():
+            other_count = self.other_seed_counts.get(self.prompts[rows[0]], len(rows))
+            yield rows, min(len(rows), other_count)
 
     @cached_property
     def thumbnails(self) -> np.ndarray:
@@ -330,31 +342,36 @@ def pale(samples: Samples) -> np.ndarray:
     return (lost_half | lost_most) & (partner_colour > 20) & ~dim(samples)
 
 
-# Duplicates
+# Duplicates. The more samples a sample is compared with, the more often one of them is similar by chance. So if one
+# result has more seeds, each of its samples is compared with only as many samples as in the other result. These are
+# drawn at random, so that a duplicate can be found in any seed.
 
 
 def twins(samples: Samples) -> np.ndarray:
     """Find samples that look like a sample of another prompt in the same result."""
     prompts = samples.prompt_numbers
+    rng = np.random.default_rng(0)
+    is_candidate = np.zeros(len(samples.rows), bool)
+    for rows, seed_count in samples.rows_by_prompt():
+        is_candidate[rng.permutation(rows)[:seed_count]] = True
 
     def has_twin(rows: np.ndarray, cosines: np.ndarray) -> np.ndarray:
         """Judge the samples at the indices `rows`, given their correlations with all samples (len(rows), n)."""
         other_prompt = prompts[rows][:, None] != prompts
-        return np.where(other_prompt, cosines, -1).max(axis=1) > SAME_LOOK
+        return np.where(other_prompt & is_candidate, cosines, -1).max(axis=1) > SAME_LOOK
 
     return by_cosines(samples.thumbnails, samples.thumbnails, has_twin)
 
 
 def repeats(samples: Samples) -> np.ndarray:
     """Find samples that look like another sample of the same prompt."""
-    prompts = samples.prompt_numbers
-    by_prompt = np.argsort(prompts)
-    prompt_starts = np.flatnonzero(np.diff(prompts[by_prompt])) + 1
+    rng = np.random.default_rng(0)
     repeated = np.zeros(len(samples.rows), bool)
-    for rows in np.split(by_prompt, prompt_starts):  # the rows of one prompt
-        cosines = samples.thumbnails[rows] @ samples.thumbnails[rows].T
-        np.fill_diagonal(cosines, -1)
-        repeated[rows] = cosines.max(axis=1) > SAME_LOOK
+    for rows, seed_count in samples.rows_by_prompt():
+        for row in rows:
+            candidates = rng.permutation(rows[rows != row])[: seed_count - 1]
+            cosines = samples.thumbnails[candidates] @ samples.thumbnails[row]
+            repeated[row] = (cosines > SAME_LOOK).any()
     return repeated
 
 

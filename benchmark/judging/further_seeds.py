@@ -13,7 +13,6 @@ Unpaired samples scatter more than pairs do. So a wide interval is no objection 
 from collections.abc import Iterator
 from dataclasses import replace
 
-from ..artefacts.faults import REPEAT
 from ..results.saved import Key, key_of, seed_of
 from .align.aligned_results import AlignedResults
 from .checks import FAILED, UNDECIDED
@@ -42,10 +41,7 @@ def with_further_seeds(results: AlignedResults) -> Iterator[AlignedResults]:
 
 def objection_in(comparison: Comparison) -> Check | None:
     """Return an undecided check if a comparison with the further seeds shows any sign of a loss."""
-    base_has_seeds = any(len(rows) > 1 for rows in comparison.results.base.by_prompt.values())
     for check in comparison.checks:
-        if check.name == REPEAT and not base_has_seeds:  # with a single seed, the base cannot repeat itself
-            continue
         is_beyond_margin = check.outcome is not None and check.outcome.is_beyond_margin
         if check.blocks_pass and (check.status == FAILED or check.count or is_beyond_margin):
             finding = str(check.count) if check.count else f"its {check.title} is worse than allowed"

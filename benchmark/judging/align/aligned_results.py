@@ -398,4 +398,4 @@ def _with_partners(
         for row in this_side[prompt]:
             rows.append(row)
             partners.append(by_seed.get(row["seed"], candidates[0]))
-    return Samples(rows, partners)
+    return Samples(rows, partners, other_seed_counts={prompt: len(other_side[prompt]) for prompt in ids})

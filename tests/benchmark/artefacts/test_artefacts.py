@@ -171,6 +171,19 @@ def test_twins_and_strangers_are_found_by_their_thumbnails() -> None:
     assert not (twin(Samples(base, base)) | stranger(Samples(base, base))).any()
 
 
+@pytest.mark.parametrize(("name", "scenes"), [("repeat", 10), ("twin", 4000)])
+@pytest.mark.parametrize("other_seeds", [1, 2, 4])
+def test_more_seeds_give_no_more_duplicates_by_chance(name: str, scenes: int, other_seeds: int) -> None:
+    """Each sample is one of a few scenes, so the chance that it equals one of k others is known."""
+    prompts = 200
+    rng = np.random.default_rng(0)
+    looks = [rng.bytes(32).hex() for _ in range(scenes)]
+    rows = [{"id": str(index // 8), "look": looks[rng.integers(scenes)]} for index in range(8 * prompts)]
+    samples = Samples(rows, rows, other_seed_counts={row["id"]: other_seeds for row in rows})
+    k = other_seeds - 1 if name == "repeat" else other_seeds * (prompts - 1)
+    assert detectors()[name].find(samples).mean() == pytest.approx(1 - (1 - 1 / scenes) ** k, abs=0.03)
+
+
 def test_portraits_that_look_alike_are_no_strangers() -> None:
     """A sound student may draw what looks like the base's for another prompt, if all prompts look alike."""
     rng = np.random.default_rng(0)

@@ -88,6 +88,21 @@ def test_further_images_may_be_few_but_must_not_repeat_the_others(seeds: int, pe
     assert compare("gates.toml").verdict == verdict
 
 
+@pytest.mark.parametrize("base_seeds", [1, 2])
+def test_a_model_with_few_scenes_for_each_prompt_passes_with_more_seeds_than_its_baseline(base_seeds: int) -> None:
+    """A seed has the scene of one of seven others in 30 % of the cases, and that of a single other in 5 %."""
+
+    def model(prompt: str, seed: int) -> np.ndarray:
+        scene = np.random.default_rng(seed).integers(20)
+        return pan(100 * int(prompt) + scene)
+
+    model.fps = 8
+    prompts = [str(number) for number in SCENES]
+    (few,) = pdmd.bench("motion", [model], "few", prompts=prompts, seeds=base_seeds, quiet=True)
+    (many,) = pdmd.bench("motion", [model], "many", prompts=prompts, seeds=8, quiet=True)
+    assert pdmd.compare(few, many, quiet=True).verdict == "passed"
+
+
 @pytest.mark.parametrize(("kept", "verdict"), [(1.0, "passed"), (0.3, "undecided")])
 def test_a_whole_suite_is_not_judged_only_over_the_shared_seeds(kept: float, verdict: str) -> None:
     flows = np.linspace(1, 5, 220)[:, None] * np.exp(0.05 * np.random.default_rng(0).normal(size=(220, 6)))
