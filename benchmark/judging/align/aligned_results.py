@@ -28,7 +28,7 @@ from ...artefacts.detectors import ItemRow, Samples, blank, newly_pure_noise, th
 from ...artefacts.signature import Signature
 from ...artefacts.slow_drift import moves_visibly
 from ...metric_record import MetricRecord, missing_record
-from ...metrics.table import CONTENT, SUBJECT_MOTION, parse_name, spec
+from ...metrics.table import CONTENT, FLOW, SUBJECT_MOTION, name_by_dis, parse_name, spec
 from ...results import signatures
 from ...results.saved import Key, SavedResult, key_of
 from ...results.stored_user_metrics import NAME_THE_PROMPTS, advice_to_measure_again, lacked_prompts
@@ -39,6 +39,7 @@ from ...samples.matching.pairing import JointTable, without_common_seed
 from ...samples.rounds import is_large_motion_suite
 from ..gate_files import SMALL_FRAMES
 from .comparability import Cause, Comparability, compare_records
+from .grain import rare_grain
 from .pair_checks import format_pairs, formats_of
 from .same_files import have_same_files, is_same_model
 
@@ -178,6 +179,7 @@ class AlignedResults:
     #     too few other images, in the base            the whole prompt is useless (`averaged_with_black`)
     #     too few other images, only in the student    nothing is skipped, since that is a real loss
     #     the base's sample is noise or blank          its pair is skipped (`ruined_in_base`)
+    #     one of a model's few strongly grainy clips   DIS's metrics skip its pair (`grainy_pairs`)
 
     @cached_property
     def skipped_pairs(self) -> frozenset[Key]:
@@ -213,6 +215,16 @@ class AlignedResults:
         ruined = {key_of(row): row["file"] for row in compress(base.rows, is_ruined) if not is_black_image(row)}
         most_are_ruined = 2 * len(ruined) > len(base.rows)
         return {} if most_are_ruined else ruined
+
+    @cached_property
+    def grainy_pairs(self) -> Mapping[Key, str]:
+        """The names of the few files, of either side, whose grain may hide their motion from DIS, by key."""
+        if self.is_toy_world or not self.both_have(name_by_dis(FLOW)):
+            return {}
+        grainy: dict[Key, str] = {}
+        for samples in self.samples:
+            grainy |= {key_of(row): row["file"] for row in compress(samples.rows, rare_grain(samples))}
+        return grainy
 
     @cached_property
     def averaged_with_black(self) -> frozenset[str]:
@@ -253,6 +265,11 @@ class AlignedResults:
     def sample_noun(self) -> str:
         """The word for the samples in messages: "images" or "clips"."""
         return "clips" if self.base.has_clips or self.student.has_clips else "images"
+
+    @property
+    def is_toy_world(self) -> bool:
+        """Whether the samples show a built-in toy world. Its clips have no grain."""
+        return self.base.result.metric("fidelity") is not None  # only the toys have that metric
 
     @property
     def has_seeds(self) -> bool:

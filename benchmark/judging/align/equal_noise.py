@@ -5,8 +5,7 @@ For example, a grainy student's clip has a flow of 1.5, and the base's clean cli
 the base's clip gets 1.4. The comparison then uses 1.5 against 1.4.
 
 "Noise" here is the grain in a clip's frames, and has nothing to do with seeds. The noisier clip may be either model's.
-Fine detail reads as a little noise too, so a model's clips are only corrected if more than a few of them are noisier.
-An ordinary student thus gets the same figure against a base and against its baseline, which has no clips to measure.
+Only the clips of a grainy model are corrected (grain.py).
 
 Clips are corrected one by one, and each change then goes into its prompt's mean (`_PromptMeans`).
 """
@@ -28,20 +27,15 @@ from ...results.saved import key_of
 from ...results.values import without_blank_frames
 from ...samples.frame_format import size_of
 from ...scoring.workers import TaskProgress, in_parallel
-from ..checks import tolerated_samples
 from ..corrections import Rule
 from ..paired_values import PairedValues
 from .added_noise import measure_with_noise
 from .aligned_results import AlignedResults
 from .corrected_values import corrected
 from .estimators import flow_of
+from .grain import STRONG_NOISE, extra_noise, is_grainy_model
 from .pair_metrics import ON_PURE_NOISE
 
-#: Noise is a standard deviation (SD) in grey levels. If the noise of two clips differs by more than this, it affects
-#: their flow. The noise of clean films differs by up to 0.8.
-NOISE_TOLERANCE = 1
-#: Compression leaves noise above this level nearly unchanged.
-STRONG_NOISE = 4
 #: Noise hardly misleads RAFT. Each grey level adds at most this flow, as a share of the short side (reports/real).
 RAFT_FLOW_PER_NOISE = 4e-4
 #: A clip needs no correction if even that much would be at most this share of its flow.
@@ -71,7 +65,7 @@ def under_equal_noise(paired: PairedValues, results: AlignedResults) -> tuple[Pa
         phrases.append(f"the flow of {len(left_out)} of the prompts was left out")
     if not phrases:
         return paired, []
-    note = f"noise counts as motion: {', and '.join(phrases)}"
+    note = f"grain distorts the motion: {', and '.join(phrases)}"
     remaining = flows.applied_to(paired).of_prompts(set(paired.ids) - left_out)
     return corrected(paired, remaining, Rule.EQUAL_NOISE, note), [note]
 
@@ -80,8 +74,7 @@ def _equalise_flows(flows: _PromptMeans, clips: list[PairedClip], results: Align
     """Measure the partner of each noisier clip with added noise, and put the change into `flows`.
 
     Returns the prompts that were equalised, and the prompts to leave out. A prompt is left out if a partner cannot be
-    measured, and noise may be the reason why the noisier clip has more flow. If that clip has less flow even with its
-    noise, the prompt stays, because noise cannot have caused that difference.
+    measured, and noise may be the reason why the two flows differ.
     """
     pure_noise = {(clip.side, key_of(clip.row)) for clip in clips if clip.is_pure_noise}  # no motion to measure
     noisier = [
@@ -94,7 +87,7 @@ def _equalise_flows(flows: _PromptMeans, clips: list[PairedClip], results: Align
             change = _equalised_flow(clip, partner_with_noise) - clip.partner_value
             flows.change_one_clip(clip.partner_side, clip.prompt, change)
             equalised.add(clip.prompt)
-        elif clip.value >= clip.partner_value and _may_come_from_noise(clip, results):
+        elif _may_differ_by_noise(clip, results):
             left_out.add(clip.prompt)
     return equalised - left_out, left_out
 
@@ -149,22 +142,23 @@ def _paired_clips(paired: PairedValues, results: AlignedResults) -> Iterator[Pai
     prompts, metric = set(paired.ids), paired.metric
     for side, partner_side in (STUDENT, BASE), (BASE, STUDENT):
         samples = results.samples[side]
-        noises, partner_noises = samples.column("noise"), samples.partner_column("noise")
         pure_noise = newly_pure_noise(samples)
-        is_noisier = ~pure_noise & (partner_noises < noises - NOISE_TOLERANCE)
-        is_grainy_model = is_noisier.sum() > tolerated_samples(len(samples.rows))
+        extra_noises = extra_noise(samples) if is_grainy_model(samples) else np.zeros(len(samples.rows))
         for index, (row, partner) in enumerate(zip(samples.rows, samples.partners, strict=True)):
-            noise, partner_noise, is_pure_noise = noises[index], partner_noises[index], pure_noise[index]
             has_flows = row["id"] in prompts and row[metric] and partner[metric]
-            if not has_flows or key_of(row) in results.ruined_in_base:
+            if not has_flows or key_of(row) in results.ruined_in_base or key_of(row) in results.grainy_pairs:
                 continue
-            extra_noise = 0.0
-            is_grainy = is_grainy_model and is_noisier[index]
-            if is_grainy and not (_mostly_blank(row, metric) or _mostly_blank(partner, metric)):
-                extra_noise = float(np.sqrt(noise**2 - partner_noise**2))  # variances add up
-            value, partner_value = float(row[metric]), float(partner[metric])
+            is_mostly_blank = _mostly_blank(row, metric) or _mostly_blank(partner, metric)
             yield PairedClip(
-                row["id"], side, partner_side, row, partner, value, partner_value, is_pure_noise, extra_noise
+                prompt=row["id"],
+                side=side,
+                partner_side=partner_side,
+                row=row,
+                partner=partner,
+                value=float(row[metric]),
+                partner_value=float(partner[metric]),
+                is_pure_noise=pure_noise[index],
+                extra_noise=0.0 if is_mostly_blank else float(extra_noises[index]),
             )
 
 
@@ -225,15 +219,17 @@ def _equalised_flow(clip: PairedClip, partner_with_noise: float) -> float:
     return median((clip.partner_value, clip.value, partner_with_noise))
 
 
-def _may_come_from_noise(clip: PairedClip, results: AlignedResults) -> bool:
-    """Return whether a clip's extra noise may have caused a noticeable share of its flow.
+def _may_differ_by_noise(clip: PairedClip, results: AlignedResults) -> bool:
+    """Return whether a clip's extra noise may be the reason why its flow differs from its partner's.
 
-    Fine detail, such as foliage, also reads as a little noise. With RAFT, that is no reason to doubt a clip that moves.
+    With DIS, any noise can add flow, and strong noise can hide all of it. With RAFT, noise only adds a little flow,
+    which is no reason to doubt a clip that moves.
     """
-    if flow_of(results.base) != RAFT:  # only for RAFT is there a limit on the flow that noise adds
-        return True
+    has_more_flow = clip.value >= clip.partner_value
+    if flow_of(results.base) != RAFT:
+        return has_more_flow or clip.extra_noise > STRONG_NOISE
     most_from_noise = RAFT_FLOW_PER_NOISE * clip.extra_noise * min(size_of(clip.row))
-    return most_from_noise > NEGLIGIBLE_SHARE * clip.value
+    return has_more_flow and most_from_noise > NEGLIGIBLE_SHARE * clip.value
 
 
 def _mostly_blank(row: ItemRow, metric: str) -> bool:

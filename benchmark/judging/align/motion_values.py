@@ -27,14 +27,13 @@ def with_motion_corrected(
     stored: Sequence[PairedValues], results: AlignedResults
 ) -> tuple[list[PairedValues], list[str]]:
     """Return the `stored` values of all metrics with those of motion corrected, and the notes on grainy clips."""
-    is_toy_world = results.base.result.metric("fidelity") is not None  # only the built-in toys have that metric
     all_values: list[PairedValues] = []
     grain_notes: list[str] = []
     for values in stored:
         values = replace(values, same_files=results.same_files)
         if values.is_flow:
             values = _without_slow_drift(_with_measured_means(values), results)
-            if not is_toy_world:  # a toy world's clips have no grain
+            if not results.is_toy_world:
                 values, grain_notes = under_equal_noise(values, results)
             all_values.append(corrected(values, replace(values, has_floor=True), Rule.FLOOR, ON_FLOOR))
         elif values.quantity == "steadiness":

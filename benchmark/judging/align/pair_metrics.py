@@ -4,10 +4,11 @@ A prompt's value is usually the mean of what the result has stored for its sampl
 clips of a prompt have the flows 2 and 4, and the student's have 1 and 2, that prompt's pair is (3, 1.5).
 
 The exceptions are `sharpness` and `pictures_alike`, whose means are computed again (`pair_over_shared_samples`), and
-the metrics of embeddings (embedding_values.py). Some samples would distort the means, so three rules correct them:
+the metrics of embeddings (embedding_values.py). Some samples would distort the means, so four rules correct them:
 
     Rule.BLANK_FRAMES    RAFT sees motion in blank frames, so these count as still
     Rule.UNUSABLE_PAIRS  a black image, or a base that is noise or blank, is no reference, so its pair is left out
+    Rule.RARE_GRAIN      grain hides motion from DIS, so the pairs of a model's few grainy clips are left out
     Rule.PURE_NOISE      noise would look sharp and diverse, so it gets the worst value
 
 `corrected(before, after, rule, note)` returns `after`, with a record of what the rule has changed for the report.
@@ -19,6 +20,8 @@ from itertools import compress
 
 import numpy as np
 
+from pdmd.errors import listed
+
 from ...artefacts.detectors import Samples, newly_pure_noise
 from ...metrics.table import (
     CONTENT,
@@ -28,6 +31,7 @@ from ...metrics.table import (
     PROMPT_FIDELITY_METRICS,
     SHARPNESS,
     SIMILARITY,
+    parse_name,
     spec,
 )
 from ...results.saved import Key, SavedResult, key_of
@@ -126,7 +130,8 @@ def pair_values(results: AlignedResults, metric: str, recomputed: Set[str] = fro
 
     usable = _without_black_prompts(paired, results)
     usable = _without_ruined_base(usable, base_values, student_values, results, recomputed)
-    return corrected(paired, usable, Rule.UNUSABLE_PAIRS, results.note_on_skipped_pairs)
+    paired = corrected(paired, usable, Rule.UNUSABLE_PAIRS, results.note_on_skipped_pairs)
+    return _without_grainy_pairs(paired, base_values, student_values, results)
 
 
 def _with_blank_frames_still(by_sample: Mapping[Key, float], saved: SavedResult, metric: str) -> dict[Key, float]:
@@ -188,6 +193,18 @@ def _without_ruined_base(
     if loses_a_value or recomputed:  # recomputed values are without these pairs too
         return replace(usable, left_out=(*usable.left_out, results.why_ruined_pairs_are_skipped))
     return usable
+
+
+def _without_grainy_pairs(
+    paired: PairedValues, base: Mapping[Key, float], student: Mapping[Key, float], results: AlignedResults
+) -> PairedValues:
+    """Return the values of a metric by DIS without the pairs in which grain may hide the motion (grain.py)."""
+    if not (parse_name(paired.metric).is_by_dis and results.grainy_pairs):
+        return paired
+    cause = f"pairs in which grain may hide the motion: {listed([*results.grainy_pairs.values()])}"
+    usable = _averaged_again(paired, base, student, skipped={*results.grainy_pairs, *results.ruined_in_base})
+    usable = replace(usable, left_out=(*usable.left_out, cause))
+    return corrected(paired, usable, Rule.RARE_GRAIN, f"left out: {cause}")
 
 
 # Metrics whose stored values would mislead

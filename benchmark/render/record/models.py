@@ -124,7 +124,7 @@ class Student(Model):
     def has_uncompared_samples(self) -> bool:
         """Whether the comparison has left out any sample. The means of the two results still count such a sample."""
         aligned = self.comparison.results
-        compared = len(aligned.paired_rows) - len(aligned.skipped_pairs)
+        compared = len(aligned.paired_rows) - len(aligned.skipped_pairs.union(aligned.grainy_pairs))
         return compared < max(len(aligned.base.items), len(aligned.student.items))
 
     @property
