@@ -87,7 +87,10 @@ def _check_classes(name: str, files: PipelineFolder) -> None:
 
 
 def _check_depths(files: PipelineFolder) -> None:
-    """Raise UserError if a damaged configuration asks for so many layers that building them would never end."""
+    """Raise UserError if a config.json asks for more than MAX_LAYERS layers.
+
+    Only a damaged file has such a number, and pdmd would hang while it builds the network.
+    """
     for part in files.parts:
         for key, value in files.config(f"{part}/config.json").items():
             if key.endswith(("layers", "blocks", "per_block")) and isinstance(value, int) and value > MAX_LAYERS:
