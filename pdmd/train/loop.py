@@ -15,7 +15,6 @@ at its next chance. A resumed run then reaches the same weights as one that was 
 
 import gc
 import math
-import shutil
 import signal
 import threading
 import time
@@ -29,6 +28,7 @@ from pdmd.distributed import processes
 from pdmd.errors import Interrupted, UserError, during
 from pdmd.io.console.command import warnings_as_sigterm
 from pdmd.io.console.progress import Bars
+from pdmd.io.files import remove_folder
 from pdmd.io.modes import Modes
 from pdmd.plan import WARM_START
 from pdmd.run import Run
@@ -204,8 +204,8 @@ class _Loop:
         """Write the student's EMA into snapshot-STEP. A run that repeats this step replaces the snapshot."""
         trainer = self.trainer
         folder = self.run.folder / f"{SNAPSHOT}-{trainer.done:06d}"
-        if processes.rank() == 0:
-            shutil.rmtree(folder, ignore_errors=True)
+        if processes.rank() == 0 and folder.is_dir():
+            remove_folder(folder)
         trainer.swap_ema()
         write_student(self.task, trainer, folder)
         trainer.swap_ema()

@@ -1,6 +1,7 @@
 """Which checkpoints a run keeps: timed saves and saves at a signal must not push out those that the user asked for."""
 
 import shutil
+from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
@@ -8,11 +9,14 @@ import pytest
 from pdmd.commands.job import run_job
 from pdmd.commands.training.request import Job
 from pdmd.config import Config, make_config
+from pdmd.run import Run
 from pdmd.train import loop
+from pdmd.train.preparation import prepare
+from pdmd.train.reporter import Reporter
 from pdmd.train.saved_state import checkpoints
 from pdmd.train.saved_state.retention import snapshot_steps, steps_to_keep
 from tests.support.folder_contents import weights
-from tests.support.mixture_runs import run_once, student_in
+from tests.support.mixture_runs import SHORT, run_once, student_in
 
 SETTINGS = "generator_steps=10", "checkpoint_every=4", "probe_every=0", "fits=1", "ema=0"
 
@@ -69,3 +73,25 @@ def test_a_snapshot_is_the_student_of_its_checkpoint_and_leaves_the_run_as_it_is
     assert [path.name for path in run.folder.glob("snapshot-*")] == ["snapshot-000006"]
     assert weights(run.folder / "snapshot-000006") == weights(student_in(with_all.folder, 6))
     assert weights(run.student) == weights(with_all.student)
+
+
+def test_a_snapshot_that_is_half_deleted_does_not_keep_its_name(tmp_path, monkeypatch):
+    """A resumed run replaces the snapshot of a step that it repeats, and may be killed while it does."""
+    settings = *SHORT, *SETTINGS, "checkpoint_every=2", "keep=2"
+    run = Run.create(tmp_path, make_config("phased", "mixture", None, settings))
+    snapshot = run.folder / "snapshot-000006"
+    snapshot.mkdir()
+    (snapshot / "old.txt").touch()
+    rmtree = shutil.rmtree
+
+    def die_after_one_file(folder, **options):
+        old_file = Path(folder, "old.txt")
+        if old_file.exists():
+            old_file.unlink()
+            raise SystemExit
+        rmtree(folder, **options)
+
+    monkeypatch.setattr(shutil, "rmtree", die_after_one_file)
+    with pytest.raises(SystemExit):
+        loop.train(run, prepare(run.config), False, Reporter())
+    assert not snapshot.exists()
