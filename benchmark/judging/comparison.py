@@ -233,7 +233,7 @@ def origin_of(saved: SavedResult) -> ResultOrigin:
     return ResultOrigin(
         model=saved.result.model,
         path=str(saved.path),
-        created=str(measured.created or ""),
+        created=measured.created or "",
         commit=str(git.get("commit", ""))[:12] + (" with changes" if git.get("changed") else ""),
         settings=", ".join(settings),
     )

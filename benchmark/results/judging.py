@@ -19,8 +19,7 @@ USER_METRICS = "user_metrics"
 
 def names_of_user_metrics(result: Result) -> list[str]:
     """Return the names under which a result has measured the metrics of --metric, such as "redness" or "drift_dis"."""
-    records = result.provenance.get(USER_METRICS)
-    return list(records) if isinstance(records, Mapping) else []
+    return list(result.provenance.get(USER_METRICS, {}))
 
 
 def custom_names(*results: Result) -> set[str]:
@@ -39,6 +38,4 @@ def with_recorded_gates(result: Result, file: str, content: Mapping[str, Any]) -
 def recorded_gates(result: Result) -> tuple[str, Mapping[str, Any]] | None:
     """Return the name and the content of the benchmark's gates file, or None if the result records none."""
     record = result.provenance.get(GATES)
-    if isinstance(record, Mapping) and isinstance(record.get("content"), Mapping):
-        return str(record.get("file")), record["content"]
-    return None
+    return (record["file"], record["content"]) if record else None

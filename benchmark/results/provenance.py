@@ -64,12 +64,12 @@ class Provenance(Section):
     packages: Mapping[str, str | None] | None = None  # the version of pdmd and of each of the PACKAGES
     git: Mapping[str, Any] | None = None  # see `git_commit`
     flow: Mapping[str, Any] | None = None  # the estimator of the optical flow; None for images
-    accepted: Sequence[Any] = ()  # a baseline's history: an entry for each --accept, the oldest first
+    accepted: Sequence[Mapping[str, Any]] = ()  # a baseline's history: an entry for each --accept, the oldest first
 
     @property
     def flow_name(self) -> str:
         """The name of the estimator of the optical flow, such as "raft_large"; empty if there is none."""
-        return str((self.flow or {}).get("name", ""))
+        return (self.flow or {}).get("name", "")
 
     @property
     def estimators(self) -> dict[str, Mapping[str, Any]]:

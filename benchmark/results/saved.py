@@ -9,6 +9,7 @@ A benchmark of unconditional models also writes a sets.json, which lists the fol
 sets.json that lists no folders holds the results itself.
 """
 
+import re
 import shlex
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
@@ -50,6 +51,8 @@ ITEM_COLUMNS = ("id", "seed", "prompt", "file", "frames", "height", "width", "fp
 LEADING_COLUMNS = ("id", "prompt", "seed", "file")  # the first columns of a data frame
 SETS_FILE = "sets.json"  # the overview of a benchmark of unconditional models, above the folders of their results
 FIRST_BASELINE = "first"  # a baseline's subfolder with an older baseline, against which small losses add up
+#: A sample's length, height or width. No sample comes near nine digits, and far longer numbers would overflow a float.
+SIZE = re.compile("[0-9]{1,9}")
 
 #: Identifies a row: the id of its prompt, and its seed. The seed is "" in a row of prompts.csv.
 Key = tuple[str, str]
@@ -70,9 +73,8 @@ def read_all_saved(path: Path) -> list[SavedResult]:
 def with_rows(file: Path, loaded: Result) -> SavedResult:
     """Return the result `loaded` together with the CSV files beside `file`, where it is or will be saved.
 
-    Raises UserError if the result is incomplete, or if a CSV file is missing or damaged.
+    Raises UserError if a CSV file is missing or damaged.
     """
-    _check_complete(file, loaded)
     if file.name == SETS_FILE:
         return SavedResult(file, replace(loaded, provenance=records.upgraded(loaded)), (), ())
     needed = [file.with_name(name) for name in COMPANION_FILES if name != signatures.FILE]
@@ -95,21 +97,11 @@ def with_rows(file: Path, loaded: Result) -> SavedResult:
 
 
 def _check_sizes(file: Path, items: Sequence[Mapping[str, str]]) -> None:
-    """Raise UserError unless each row's length, height and width are whole numbers."""
+    """Raise UserError unless each row of items.csv has whole numbers for its length, height and width."""
     for row in items:
         for column in "frames", "height", "width":
-            if not (row[column].isdecimal() and len(row[column]) < 10):
+            if not SIZE.fullmatch(row[column]):
                 raise UserError(f"{file} has {row[column][:20]!r} in its column {column}; run the benchmark again")
-
-
-def _check_complete(file: Path, loaded: Result) -> None:
-    """Check the types of the parts of result.json that the schema leaves open. Raises UserError if one is wrong."""
-    parts = [loaded.generation.get(part, {}) for part in ("model", "suite", "prompts", "first_frames", "media")]
-    parts += [loaded.provenance.get(part) or {} for part in ("git", "packages", "flow")]
-    are_objects = all(isinstance(part, Mapping) for part in parts)
-    has_damaged_text = loaded.made.has_damaged_text or loaded.measured.has_damaged_text
-    if not are_objects or has_damaged_text or not isinstance(loaded.made.model.paired, list | tuple):
-        raise UserError(f"{file} is not a complete result; run the benchmark again")
 
 
 @dataclass(frozen=True)
@@ -203,7 +195,7 @@ class SavedResult:
     @property
     def inapplicable_artefacts(self) -> tuple[str, ...]:
         """The names of the artefacts that mean nothing in these samples' domain, such as a built-in test world."""
-        return domain_of(str(self.result.made.model.domain)).inapplicable_artefacts
+        return domain_of(self.result.made.model.domain).inapplicable_artefacts
 
     @property
     def is_from_another_tool(self) -> bool:
@@ -405,7 +397,7 @@ def bench_command(loaded: Result) -> str:
     """Return the `pdmd bench` command that made a result, or "" if something else made it. The command comes from a
     file, so it is quoted anew."""
     try:
-        words = shlex.split(str(loaded.measured.command or ""))
+        words = shlex.split(loaded.measured.command or "")
     except ValueError:
         return ""
     return shlex.join(words) if words[:2] == ["pdmd", "bench"] else ""

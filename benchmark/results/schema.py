@@ -15,11 +15,12 @@ A few fields concern --until-decided. That option samples the prompts in rounds,
 import json
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import asdict, dataclass, field, replace
-from functools import cached_property
+from functools import cache, cached_property
 from pathlib import Path
 from typing import Any
 
 from pdmd.errors import UserError, first_line
+from pdmd.io import json_schema
 from pdmd.io.files import name_on_disk, parse_json, refuse_pointers, relative_path, write_text
 from pdmd.io.strict import CountOr0, read
 
@@ -35,6 +36,9 @@ from ..upgrade import results as upgrade
 from .provenance import Provenance, without_folders
 
 SCHEMA_VERSION = 1
+#: The type of each value in a result.json of any release. A result is checked against it as it is read, so no later
+#: code checks a type. If pdmd is to read a further key, give that key a type there.
+SCHEMA_FILE = Path(__file__).parents[1] / "result.schema.json"
 #: The key in the provenance that has each metric's record.
 RECORDS = "judging"
 #: The key in the provenance that has the version of the statistics from which artefacts are counted.
@@ -104,11 +108,11 @@ class Result:
     def round(self) -> Round | None:
         """The last round that the result includes; None if it was not sampled in rounds."""
         suite, planned = self.made.suite, self.made.prompts.planned
-        if isinstance(planned, int):
+        if planned is not None:
             round = Round(self.expected, planned)
         else:
             round = Round(self.expected, self.expected, until_decided=False)
-        if isinstance(suite.planned_seeds, int):
+        if suite.planned_seeds is not None:
             return replace(round, seeds=len(suite.seeds), planned_seeds=suite.planned_seeds)
         return round if round.until_decided else None
 
@@ -150,12 +154,9 @@ class Result:
         Only a result that was read with its rows (saved.py) is sure to have them. Raises UserError if one is damaged.
         """
         where = f"the result of {self.model}, {RECORDS}"
-        stored = self.provenance.get(RECORDS, {})
-        if not isinstance(stored, Mapping):
-            raise UserError(f"{where} is damaged; run the benchmark again")
         reasons = {entry.metric: entry.reason for entry in self.missing}
         records = {}
-        for name, fields in stored.items():
+        for name, fields in self.provenance.get(RECORDS, {}).items():
             record = read(MetricRecord, fields, f"{where}.{name}")
             if metric := self.metric(name):
                 records[name] = replace(record, unit=metric.unit, direction=metric.direction)
@@ -163,7 +164,7 @@ class Result:
                 records[name] = replace(record, status="lost", reason=f"result.json has lost {name}")
             else:
                 records[name] = replace(record, reason=reasons.get(name, ""))
-        records[STATISTICS] = MetricRecord("measured", version=str(self.provenance.get(STATISTICS, "")))
+        records[STATISTICS] = MetricRecord("measured", version=self.provenance.get(STATISTICS, ""))
         return records
 
     def networks_that_are(self, status: Status) -> set[str]:
@@ -288,8 +289,13 @@ def is_undistilled(result: Result) -> bool:
 
 
 def save(result: Result, path: Path) -> None:
-    """Write result.json whole or not at all, and remove a STALE file that marked the previous result."""
-    write_text(path, to_json(result, path.parent))
+    """Write result.json whole or not at all, and remove a STALE file that marked the previous result.
+
+    Raises UserError for a result that `load` would refuse, such as one that has copied a damaged generation.json.
+    """
+    text = to_json(result, path.parent)
+    json_schema.checked(json.loads(text), _file_schema(), f"cannot write {path}")
+    write_text(path, text)
     path.with_name(STALE).unlink(missing_ok=True)
 
 
@@ -318,7 +324,7 @@ def media_folder(measured: Result, file: Path) -> Path | None:
     model = measured.made.model
     if not model.is_media:
         return None
-    path = str(model.path or "")
+    path = model.path or ""
     # The path is relative to result.json, or else to the working folder. `name_on_disk` restores a name
     # whose bytes had to be stored as Latin-1 text.
     candidates = []
@@ -331,7 +337,7 @@ def media_folder(measured: Result, file: Path) -> Path | None:
 
 
 def load(path: Path) -> Result:
-    """Read result.json. Raises UserError if it is cut short, has a newer schema, or is not a result."""
+    """Read result.json. Raises UserError if it is damaged, has a newer schema, or is not a result."""
     return from_json(_parse(path), path)
 
 
@@ -356,7 +362,7 @@ def from_json(row: Any, path: Path) -> Result:
 
 
 def _results_in(parsed: Any, path: Path) -> list[Result]:
-    """Check the parsed JSON of a file, and return its results in today's form."""
+    """Check the parsed JSON of a file against SCHEMA_FILE, and return its results in today's form."""
     version = parsed.get("schema_version") if isinstance(parsed, dict) else None
     if not isinstance(version, int):
         raise UserError(f"{path} is not a benchmark result: it has no schema_version")
@@ -364,8 +370,12 @@ def _results_in(parsed: Any, path: Path) -> list[Result]:
         raise UserError(f"{path} has schema {version}, this pdmd reads up to {SCHEMA_VERSION}; upgrade pdmd")
     try:
         contents = upgrade.from_sets_file(parsed, path) if "sets" in parsed else [parsed]
-        for content in contents:  # the steps of the upgrade rely on the schema
-            read(Result, content, str(path))
-        return [read(Result, upgrade.upgraded(content), str(path)) for content in contents]
+        checked = [json_schema.checked(content, _file_schema(), str(path)) for content in contents]
+        return [read(Result, upgrade.upgraded(content), str(path)) for content in checked]
     except UserError as error:
         raise UserError(f"{error}; run the benchmark again") from error
+
+
+@cache
+def _file_schema() -> json_schema.Schema:
+    return json.loads(SCHEMA_FILE.read_bytes())

@@ -9,12 +9,11 @@ MetricSpec. When `pdmd compare` later judges a student's result against a base's
 The checksums of the metric's code are in its record (metric_record.py).
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import asdict, dataclass, replace
 from pathlib import PurePath
 from typing import Any
 
-from pdmd.errors import UserError
 from pdmd.io.strict import Positive, read
 
 from ..metric_record import MetricCode
@@ -52,11 +51,8 @@ def user_metrics_of(result: Result) -> dict[str, MetricSpec]:
     Raises UserError if a record is damaged.
     """
     where = f"the result of {result.model}, {USER_METRICS}"
-    records = result.provenance.get(USER_METRICS, {})
-    if not isinstance(records, Mapping):
-        raise UserError(f"{where} is damaged; run the benchmark again")
     specs = {}
-    for name, fields in records.items():
+    for name, fields in result.provenance.get(USER_METRICS, {}).items():
         record = read(UserMetricRecord, fields, f"{where}.{name}")
         metric = result.metric(name)
         bare_spec = MetricSpec(metric.unit, metric.direction) if metric else spec(name)

@@ -12,7 +12,7 @@ field has the name of its key, and its default applies if the key is absent.
 """
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field, fields
+from dataclasses import dataclass, field
 from typing import Any, Self
 
 
@@ -31,17 +31,6 @@ class Section:
         stored = stored if isinstance(stored, Mapping) else {}
         values = {key: value for key, value in stored.items() if key in cls.__dataclass_fields__}
         return cls(**{**values, **parsed, "stored": stored})
-
-    @property
-    def has_damaged_text(self) -> bool:
-        """Whether a list or an object stands in the place of a text, here or in a section inside this one."""
-        for entry in fields(self):
-            value = getattr(self, entry.name)
-            if isinstance(value, Section) and value.has_damaged_text:
-                return True
-            if entry.type in (str, str | None) and isinstance(value, list | tuple | Mapping):
-                return True
-        return False
 
 
 @dataclass(frozen=True)

@@ -29,8 +29,6 @@ def upgraded(
     `items` and `prompts` are the rows of its CSV files, and `has_embeddings` says whether it has DINOv2's file.
     """
     provenance = versions.upgraded(result.provenance, result.metrics, items, prompts)
-    if not versions.is_intact(provenance):
-        return provenance
     judging = provenance.get("judging") or {}
     estimators = {key: entry for key, entry in provenance.items() if isinstance(entry, Mapping) and "name" in entry}
 
@@ -72,7 +70,7 @@ def _missing(metric: str, provenance: Mapping[str, Any]) -> MetricRecord:
     causes = provenance.get("causes") or {}
     status: Status = "inapplicable"
     for cause, status_of_cause in STATUS_BY_CAUSE.items():
-        if isinstance(causes.get(cause), list) and metric in causes[cause]:
+        if metric in causes.get(cause, ()):
             status = status_of_cause
     if status == "unavailable" and not causes.get("unavailable"):  # up to 0.17.0, a failed network needed no waiver
         status = "not asked"

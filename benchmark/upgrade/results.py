@@ -49,7 +49,7 @@ def counted_in_prompts(content: Content) -> Content:
     counts assume that as few prompts as possible have a value: a metric's n of 17 becomes 9.
     """
     prompt_count = GenerationRecord.read(content["generation"]).prompts.n
-    if not isinstance(prompt_count, int) or not 0 < prompt_count < content["expected"]:
+    if not 0 < prompt_count < content["expected"]:
         return content
     seeds_per_prompt = math.ceil(content["expected"] / prompt_count)
     metrics = []
@@ -88,11 +88,10 @@ def with_keeps_first(content: Content) -> Content:
     baseline without failing, except in 0.1.0, which kept none."""
     provenance = content["provenance"]
     history = provenance.get("accepted")
-    if KEEPS_FIRST in provenance or not (history and isinstance(history, list) and isinstance(history[-1], dict)):
+    if KEEPS_FIRST in provenance or not history:
         return content
-    packages = provenance.get("packages")
-    is_from_0_1 = isinstance(packages, dict) and has_unescaped_cells(provenance)
-    keeps_first = str(history[-1].get("comparison")).startswith(NOT_FAILED) and not is_from_0_1
+    is_from_0_1 = has_unescaped_cells(provenance)
+    keeps_first = history[-1]["comparison"].startswith(NOT_FAILED) and not is_from_0_1
     return {**content, "provenance": {**provenance, KEEPS_FIRST: keeps_first}}
 
 
@@ -200,4 +199,5 @@ def _set_metric(name: str, estimate: Mapping[str, float], estimator: str) -> dic
         "interval": {"low": estimate["low"], "high": estimate["high"], "level": LEVEL, "method": "jackknife"},
         "estimator": estimator,
         "comparable_with_paper": False,
+        "details": {},
     }

@@ -21,7 +21,7 @@ ADDED_STATISTICS = "grey_spread", "colour_decay", "layout_correlation", "untrack
 def upgraded(provenance: Mapping[str, Any], metrics: Sequence[Any], items: Rows, prompts: Rows) -> Mapping[str, Any]:
     """Return a result's provenance with all versions. Each of its `metrics` is a `schema.Metric`, and `items` and
     `prompts` are the rows of its CSV files."""
-    if "statistics" in provenance or not is_intact(provenance):
+    if "statistics" in provenance:
         return provenance
     stored = Stored(provenance, {metric.name: metric for metric in metrics}, items, prompts)
     for step in STEPS:
@@ -32,15 +32,6 @@ def upgraded(provenance: Mapping[str, Any], metrics: Sequence[Any], items: Rows,
 def wrote_signatures(provenance: Mapping[str, Any]) -> bool:
     """Return whether a result's release wrote signatures.npz. Up to 0.8.0, there was no such file."""
     return not Stored(provenance, {}, (), ()).is_before("0.9.0")
-
-
-def is_intact(provenance: Mapping[str, Any]) -> bool:
-    """Return whether the entries that the steps read are JSON objects. Their own readers report any damage."""
-    keys = "judging", "user_metrics", "user_metric_code", "causes", "flow", "packages"
-    entries = [provenance.get(key) or {} for key in keys]
-    if not all(isinstance(entry, Mapping) for entry in entries):
-        return False
-    return all(isinstance(record, Mapping) for record in entries[0].values())
 
 
 @dataclass(frozen=True)

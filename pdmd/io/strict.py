@@ -60,7 +60,7 @@ def read[T](kind: type[T], values: Any, where: str) -> T:
     Raises UserError for a key that is unknown or missing, and for a value of the wrong type or out of range.
     """
     if not isinstance(values, Mapping):
-        raise UserError(f"{where}: expected a table, got {_short(values)}")
+        raise UserError(f"{where}: expected a table, got {short_repr(values)}")
     checked = check(kind, values, where)
     for field in fields(kind):  # type: ignore[arg-type]
         is_required = field.default is MISSING and field.default_factory is MISSING
@@ -98,16 +98,16 @@ def _checked(value: Any, kind: Any, key: str, where: str) -> Any:
         return value
     if get_origin(kind) is Literal:
         if value not in get_args(kind):
-            raise UserError(f"{where}: {key} = {_short(value)}; {suggest(str(value), get_args(kind))}")
+            raise UserError(f"{where}: {key} = {short_repr(value)}; {suggest(str(value), get_args(kind))}")
         return value
 
     if kind is int and type(value) is float and value.is_integer():  # as other programs write them: 42.0, 1e3
         value = int(value)
     if type(value) not in _parsed_types(kind):
-        raise UserError(f"{where}: {key} = {_short(value)} is not {TYPE_NAMES[_parsed_types(kind)[0]]}")
+        raise UserError(f"{where}: {key} = {short_repr(value)} is not {TYPE_NAMES[_parsed_types(kind)[0]]}")
     if kind in (int, float):
         if value not in limits:
-            raise UserError(f"{where}: {key} = {_short(value)} is out of range: {limits}")
+            raise UserError(f"{where}: {key} = {short_repr(value)} is out of range: {limits}")
         return kind(value)
     if isinstance(value, list | dict):
         return _checked_container(value, kind, key, where)
@@ -148,6 +148,6 @@ def _parsed_types(kind: Any) -> tuple[type, ...]:
     return (float, int) if plain is float else (plain,)
 
 
-def _short(value: Any) -> str:
+def short_repr(value: Any) -> str:
     text = repr(value)
     return text if len(text) <= 80 else f"{text[:77]}..."

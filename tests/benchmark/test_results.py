@@ -22,9 +22,10 @@ from pdmd.benchmark.run import Request, run_suite
 from pdmd.benchmark.samples.manifest import NotASample
 from pdmd.benchmark.suites import get_suite
 from pdmd.errors import UserError
+from pdmd.io import json_schema
 from pdmd.media import write_png
-from tests.support import result_folders
-from tests.support.result_folders import flow, write
+from tests.support.hostile_inputs import places
+from tests.support.result_folders import flow, put, write
 
 SCHEMA = json.loads(files("pdmd.benchmark").joinpath("result.schema.json").read_text(encoding="utf-8"))
 VALIDATOR = Draft202012Validator(SCHEMA)
@@ -46,7 +47,7 @@ def made(make_renderer, tmp_path_factory) -> list[dict[str, Any]]:
 
 def test_the_schema_is_one_and_names_every_field() -> None:
     Draft202012Validator.check_schema(SCHEMA)
-    assert SCHEMA["properties"]["schema_version"] == {"const": schema.SCHEMA_VERSION}
+    assert SCHEMA["properties"]["schema_version"] == {"type": "integer", "const": schema.SCHEMA_VERSION}
     parts = {schema.Result: SCHEMA} | {
         cls: SCHEMA["$defs"][cls.__name__.lower()] for cls in (schema.Metric, schema.Missing, stats.Interval)
     }
@@ -120,6 +121,44 @@ def test_schema_and_reader_refuse_the_same(made, tmp_path, case) -> None:
     (tmp_path / "result.json").write_text(json.dumps(row))
     with pytest.raises(UserError):
         schema.load(tmp_path / "result.json")
+
+
+def fits_schema(content: dict[str, Any]) -> bool:
+    try:
+        json_schema.checked(content, SCHEMA, "result.json")
+    except UserError:
+        return False
+    return True
+
+
+@pytest.mark.integration
+def test_the_check_agrees_with_jsonschema_on_any_value_in_any_place(made) -> None:
+    content = copy.deepcopy(made[2])
+    del content["metrics"][1:], content["missing"][1:]
+    content["provenance"]["judging"] = dict([content["provenance"]["judging"].popitem()])
+    for container, key in places(content):
+        original = container[key]
+        for value in None, True, -1, 0, 4.0, 0.5, 10**12, -1e12, "x", [], ["x"], {}, {"x": 1}:
+            container[key] = value
+            assert fits_schema(content) == VALIDATOR.is_valid(content), (key, value)
+        container[key] = original
+
+
+def subschemas(part: dict[str, Any]) -> list[dict[str, Any]]:
+    children = [*part.get("properties", {}).values(), *part.get("$defs", {}).values()]
+    children += [part[key] for key in ("items", "additionalProperties") if part.get(key)]
+    parts = [part]
+    for child in children:
+        parts += subschemas(child)
+    return parts
+
+
+def test_the_check_knows_every_keyword_of_the_schema() -> None:
+    """It would ignore another keyword, and also one beside a reference."""
+    without_effect = {"$schema", "$defs", "title", "description", "examples"}
+    for part in subschemas(SCHEMA):
+        keywords = part.keys() - without_effect
+        assert keywords <= ({"$ref"} if "$ref" in part else set(json_schema.KEYWORDS))
 
 
 def test_a_checkout_is_changed_by_its_code_and_not_by_what_reports_say(tmp_path, monkeypatch) -> None:
@@ -197,19 +236,43 @@ def test_a_result_gives_each_sampling_setting_under_its_own_name(tmp_path) -> No
 
 
 @pytest.mark.parametrize(
-    ("keys", "value"), [(("provenance", "flow"), 3), (("generation", "model", "domain"), ["open"])]
+    ("key", "value", "says"),
+    [
+        ("provenance.flow", 3, "provenance.flow = 3 is not a table"),
+        ("provenance.flow.name", ["dis"], "provenance.flow.name = ['dis'] is not text"),
+        ("provenance.dinov2", {"name": 2}, "provenance.dinov2.name = 2 is not text"),
+        ("provenance.accepted", [None], "provenance.accepted[0] = None is not a table"),
+        ("provenance.judging", {"a\nb": []}, "provenance.judging.'a\\nb' = [] is not a table"),
+        ("generation.model.domain", ["open"], "generation.model.domain = ['open'] is not text"),
+        ("generation.model.steps", True, "generation.model.steps = True is not a whole number"),
+        ("generation.prompts.n", -1, "generation.prompts.n = -1 is out of range"),
+        ("metrics.0.details.quirks", 5, "metrics[0].details.quirks = 5 is not a list"),
+    ],
 )
-def test_a_value_of_the_wrong_type_is_refused(tmp_path, keys, value) -> None:
-    folder = result_folders.write(
-        tmp_path / "a", result_folders.flow(0), change=lambda content: result_folders.put(*keys)(content, value)
-    )
-    with pytest.raises(UserError, match="not a complete result"):
+def test_a_wrong_value_is_refused_with_its_key(tmp_path, key: str, value: object, says: str) -> None:
+    folder = write(tmp_path / "a", flow(0), change=lambda content: put(*key.split("."))(content, value))
+    with pytest.raises(UserError) as refusal:
         read_saved(folder)
+    assert str(refusal.value) == f"{folder / 'result.json'}: {says}; run the benchmark again"
 
 
-def test_a_length_that_is_no_number_is_refused(tmp_path) -> None:
+def test_a_whole_number_may_be_written_with_a_point(tmp_path) -> None:
+    folder = write(tmp_path / "a", flow(0), change=lambda content: put("generation", "model", "steps")(content, 4.0))
+    assert repr(read_saved(folder).result.sampling.steps) == "4"
+
+
+def test_a_result_that_could_not_be_read_is_not_written(tmp_path) -> None:
+    """A result copies its generation.json, which may be damaged."""
+    result = schema.Result(1, "motion", "a", {"model": {"name": "a", "sampler": ["euler"]}}, {}, 1, (), (), {})
+    with pytest.raises(UserError, match=r"generation\.model\.sampler = \['euler'\] is not text"):
+        schema.save(result, tmp_path / "result.json")
+    assert not (tmp_path / "result.json").exists()
+
+
+@pytest.mark.parametrize("length", ["long", "1" * 20])
+def test_a_length_that_no_clip_has_is_refused(tmp_path, length: str) -> None:
     def damage(rows: list[list[object]]) -> None:
-        rows[0][4] = "long"
+        rows[0][4] = length
 
-    with pytest.raises(UserError, match="'long' in its column frames"):
-        read_saved(result_folders.write(tmp_path / "a", result_folders.flow(0), rows=damage))
+    with pytest.raises(UserError, match=f"'{length}' in its column frames"):
+        read_saved(write(tmp_path / "a", flow(0), rows=damage))

@@ -246,8 +246,8 @@ def in_unit(metric: str, values: object) -> list[float]:
 
 
 SPEEDS = {
-    "better": Speed(40, 9.0, 0.5, 2.5, 10, 2, "a CPU", "float32", "2026-11-21", "a"),
-    "worse": Speed(4, 1.2, 0.3, 1.0, 10, 2, "a CPU", "float32", "2026-11-21", "b"),
+    "better": Speed(40, 9.0, 0.5, 2.5, 10, 2, "a CPU", "float32", "2026-11-21", "a" * 64),
+    "worse": Speed(4, 1.2, 0.3, 1.0, 10, 2, "a CPU", "float32", "2026-11-21", "b" * 64),
 }
 #: The base, the student, the seeds of a prompt, and what the gates require.
 CASES = [

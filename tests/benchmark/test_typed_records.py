@@ -5,7 +5,8 @@ from dataclasses import asdict, replace
 
 from pdmd.benchmark.results.schema import SCHEMA_VERSION, Result, load, save
 
-GENERATION = {"later": [1], "model": {"kind": "student", "stored": 2, "steps": 4}, "prompts": {"n": 3, "later": True}}
+MODEL = {"name": "fast", "kind": "student", "stored": 2, "steps": 4}
+GENERATION = {"later": [1], "model": MODEL, "prompts": {"n": 3, "later": True}}
 PROVENANCE = {"later": {"a": 1}, "command": "pdmd bench", "flow": {"name": "raft_large"}, "causes": {}}
 RESULT = Result(SCHEMA_VERSION, "motion", "fast", GENERATION, PROVENANCE, 3, (), (), {})
 

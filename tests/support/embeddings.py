@@ -6,13 +6,15 @@ from pathlib import Path
 import cv2
 import numpy as np
 
+from pdmd.benchmark.metric_record import record_of_embeddings
+
 CENTRES = np.random.default_rng(0).normal(size=(10, 16))
 
 
 def record_as_embedded(folder: Path) -> None:
     """Make a result's record say that DINOv2 has embedded its samples. The test writes that file itself."""
     content = json.loads((folder / "result.json").read_text())
-    content["provenance"]["judging"]["content"] = {"status": "measured"}
+    content["provenance"]["judging"]["content"] = record_of_embeddings({}).as_json()
     (folder / "result.json").write_text(json.dumps(content))
 
 

@@ -78,7 +78,7 @@ MANIFEST_LINE = manifest_line(Sample("m000", "", 0, "a.png", "ab", "cd"))
 RECORD = {
     "suite": {"name": "motion", "version": 1, "seeds": [0], "own_noise": True},
     "model": {"name": "m", "domain": "sprites", "kind": "teacher"},
-    "prompts": {"file": "f", "version": 1, "sha256": "a", "domain": "sprites", "n": 2},
+    "prompts": {"file": "f", "version": 1, "sha256": "a" * 64, "domain": "sprites", "n": 2},
     "media": {"fps": "8", "frames": None, "video": {"codec": "libx264"}, "image": "PNG"},
 }
 SETTINGS = {"domain": "open", "frames": 5, "fps": 8, "height": 32, "width": 32, "guidance": [3.0, 2.0], "steps": 4}

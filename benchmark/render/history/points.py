@@ -112,8 +112,7 @@ def _read_points(results: Sequence[tuple[Path, Result]]) -> tuple[list[Point], l
     measured: dict[tuple[str, str], Point] = {}  # by model and time of measuring
     for file, result in results:
         point = replace(_point(result.model, result.provenance, _metrics_of(result, file)), path=file)
-        acceptances = [entry for entry in result.measured.accepted if isinstance(entry, Mapping)]
-        if acceptances:  # only a baseline has them
+        if acceptances := result.measured.accepted:  # only a baseline has them
             for position, baseline in enumerate(_baselines(point, acceptances)):
                 accepted.setdefault((position, baseline.model, baseline.when), baseline)
         else:

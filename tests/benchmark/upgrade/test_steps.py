@@ -19,6 +19,7 @@ from pdmd.teachers.interface import AS_PIPELINE
 
 IMAGE = {"frames": "1", "grey_spread": "9", "layout_correlation": "0.5"}
 CLIP = IMAGE | {"frames": "8", "colour_decay": "0", "own_change": "1", "untracked_pixels": "2"}
+MODEL = {"name": "a"}
 RAFT = {"name": "raft_large"}
 
 
@@ -27,7 +28,7 @@ def metric(name: str, estimator: str = "") -> Metric:
 
 
 def opened(**fields: Any) -> Result:
-    stored = replace(Result(1, "motion", "a", {}, {}, 20, (), (), {}), **fields)
+    stored = replace(Result(1, "motion", "a", {"model": MODEL}, {}, 20, (), (), {}), **fields)
     result = schema.from_json(json.loads(schema.to_json(stored, Path())), Path("result.json"))
     assert schema.from_json(json.loads(schema.to_json(result, Path())), Path("result.json")) == result
     return result
@@ -45,14 +46,14 @@ def judging(**version_of: str) -> dict[str, Any]:
 
 
 def test_counts_of_clips_become_counts_of_prompts() -> None:
-    result = opened(generation={"prompts": {"n": 10}}, metrics=(metric("optical_flow"),))
+    result = opened(generation={"model": MODEL, "prompts": {"n": 10}}, metrics=(metric("optical_flow"),))
     assert (result.expected, result.metrics[0].n, result.metrics[0].missing) == (10, 9, 1)
 
 
 def test_a_pipeline_without_a_kind_of_noise_drew_its_own() -> None:
-    assert opened(generation={"model": {"call": {}}}).sampling.noise == AS_PIPELINE
-    assert opened(generation={"model": {"call": {}}, "noise": "other"}).sampling.noise == "other"
-    assert opened(generation={"model": {}}).sampling.noise is None
+    assert opened(generation={"model": MODEL | {"call": {}}}).sampling.noise == AS_PIPELINE
+    assert opened(generation={"model": MODEL | {"call": {}}, "noise": "other"}).sampling.noise == "other"
+    assert opened(generation={"model": MODEL}).sampling.noise is None
 
 
 def test_sentences_become_causes() -> None:
