@@ -22,6 +22,7 @@ from pdmd.errors import UserError
 from ...artefacts.detectors import ItemRow, newly_pure_noise
 from ...features.dis import VERSIONS as DIS_BY_VERSION
 from ...features.estimators import RAFT
+from ...metrics.optical_flow import MAX_SLOW_DRIFT
 from ...metrics.table import FLOW, SUBJECT_MOTION
 from ...results.saved import key_of
 from ...results.values import without_blank_frames
@@ -74,14 +75,15 @@ def _equalise_flows(flows: _PromptMeans, clips: list[PairedClip], results: Align
     """Measure the partner of each noisier clip with added noise, and put the change into `flows`.
 
     Returns the prompts that were equalised, and the prompts to leave out. A prompt is left out if a partner cannot be
-    measured, and noise may be the reason why the two flows differ.
+    measured, and noise may be the reason why the two flows differ. It is also left out if grain may hide that its base
+    moves at all.
     """
     pure_noise = {(clip.side, key_of(clip.row)) for clip in clips if clip.is_pure_noise}  # no motion to measure
     noisier = [
         clip for clip in clips if clip.extra_noise and (clip.partner_side, key_of(clip.partner)) not in pure_noise
     ]
     equalised: set[str] = set()
-    left_out: set[str] = set()
+    left_out = {clip.prompt for clip in clips if _may_hide_motion_of_base(clip, results)}
     for clip, partner_with_noise in _measure_partners(noisier, FLOW, results):
         if partner_with_noise is not None:
             change = _equalised_flow(clip, partner_with_noise) - clip.partner_value
@@ -122,6 +124,7 @@ class PairedClip:
     side, partner_side    which model made each: BASE or STUDENT
     row, partner          their rows of items.csv
     value, partner_value  their stored values of the metric
+    noise                 the clip's noise
     is_pure_noise         whether the clip shows nothing but noise, unlike its partner
     extra_noise           the noise that makes the partner as noisy as the clip; 0 if none is needed
     """
@@ -133,6 +136,7 @@ class PairedClip:
     partner: ItemRow
     value: float
     partner_value: float
+    noise: float
     is_pure_noise: bool
     extra_noise: float
 
@@ -157,6 +161,7 @@ def _paired_clips(paired: PairedValues, results: AlignedResults) -> Iterator[Pai
                 partner=partner,
                 value=float(row[metric]),
                 partner_value=float(partner[metric]),
+                noise=float(samples.column("noise")[index]),
                 is_pure_noise=pure_noise[index],
                 extra_noise=0.0 if is_mostly_blank else float(extra_noises[index]),
             )
@@ -217,6 +222,13 @@ def _equalised_flow(clip: PairedClip, partner_with_noise: float) -> float:
     if clip.extra_noise > STRONG_NOISE:
         return partner_with_noise
     return median((clip.partner_value, clip.value, partner_with_noise))
+
+
+def _may_hide_motion_of_base(clip: PairedClip, results: AlignedResults) -> bool:
+    """Return whether a clip of the base has strong grain, and DIS finds no motion in it. A frozen partner would then
+    seem to lose nothing."""
+    looks_still = clip.value <= MAX_SLOW_DRIFT
+    return clip.side == BASE and clip.noise > STRONG_NOISE and looks_still and flow_of(results.base) != RAFT
 
 
 def _may_differ_by_noise(clip: PairedClip, results: AlignedResults) -> bool:

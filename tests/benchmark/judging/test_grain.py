@@ -28,13 +28,13 @@ def wall(scene: int, speed: int, grain: float = 0) -> np.ndarray:
 
 @pytest.fixture
 def compare(tmp_path, monkeypatch) -> Callable[..., Comparison]:
-    """Return a function that compares two models, of which the side `grainy` has `count` grainy clips."""
+    """Return a function that compares two models, of which the sides in `grainy` have `count` grainy clips."""
     monkeypatch.chdir(tmp_path)
 
     def run(grainy: str, count: int, speed: int = 2, seeds: int = 1, gates: str | None = None) -> Comparison:
         for side, side_speed, first_scene in ("base", 2, 0), ("student", speed, 100):
             for scene in range(CLIPS):
-                clip = wall(first_scene + scene, side_speed, grain=12 if side == grainy and scene < count else 0)
+                clip = wall(first_scene + scene, side_speed, grain=12 if side in grainy and scene < count else 0)
                 write_video(Path(side, f"scene{scene // seeds}_seed{scene % seeds}.mp4"), clip, 8)
         return pdmd.compare("base", "student", flow="dis-2", gates=gates, out="out", quiet=True)
 
@@ -71,3 +71,10 @@ def test_several_grainy_clips_leave_a_student_undecided_until_the_grain_is_allow
 def test_allowed_grain_that_hides_all_motion_gives_no_pass(compare) -> None:
     Path("gates.toml").write_text('allow = ["noisy"]')
     assert not compare("student", CLIPS, speed=0, gates="gates.toml").passed
+
+
+@pytest.mark.parametrize(("count", "speed"), [(8, 2), (CLIPS, 0)])
+def test_grain_on_both_sides_is_not_taken_for_a_still_base(compare, count: int, speed: int) -> None:
+    comparison = compare("base and student", count, speed)
+    assert comparison.verdict == "undecided"
+    assert f"grain hides the motion in {count} of 24 prompts" in comparison.summary[0]
