@@ -32,6 +32,7 @@ from pdmd.media import path_inside
 from .clips_and_images import previews_among, second_copies, why_no_picture
 from .inventory import (
     EARLIER_SAMPLE,
+    FRAME_BESIDE_VIDEOS,
     PREVIEW_OF_CLIP,
     TEXT_OR_SOUND,
     UNLISTED_IMAGE,
@@ -152,11 +153,13 @@ def check_lists_all(manifests: Manifests, inventory: Inventory, by_files: Invent
         if is_file(folder, file):
             listed_paths.add(path_inside(folder, file).resolve())  # a link gives a file a second name
     folders_of_listed = {path.parent for path in listed_paths}
-    candidates = set(by_files.files)
+    frames_beside_videos = {left.file: left.folder for left in by_files.left_out if left.reason == FRAME_BESIDE_VIDEOS}
+    folder_of_frame = {**by_files.frames, **frames_beside_videos}
+    candidates = {*by_files.files, *frames_beside_videos.values()}
 
     unlisted = set()
     for entry in inventory.left_out:
-        sample = by_files.frames.get(entry.file, entry.file)  # a frame stands for its folder
+        sample = folder_of_frame.get(entry.file, entry.file)  # a frame stands for its folder
         if entry.reason not in (UNREAD_VIDEO, UNLISTED_IMAGE) or sample not in candidates:
             continue
         path = (folder / sample).resolve()

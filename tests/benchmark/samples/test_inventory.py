@@ -213,6 +213,7 @@ def test_a_job_does_not_pass_on_the_clips_of_an_old_manifest(tmp_path, cli, caps
     [
         ("image", "old.png", ["old.png", "new.png"], "new.png"),
         ("clip", "old", frames_in("old") + frames_in("new"), "new"),
+        ("clip", "fox.mp4", ["fox.mp4", *frames_in("run8/fox")], "run8/fox"),
         ("clip", "deleted.mp4", ["new.mp4"], "new.mp4"),
     ],
 )
