@@ -150,7 +150,7 @@ def _judge_by(aligned: Aligned, gates: Gates) -> Comparison:
         comparison = replace(comparison, checks=(*comparison.checks, TOO_EARLY))
     if comparison.passed and not gates.allows(MISSING):
         for results in with_further_seeds(aligned.results):
-            if objection := objection_in(apply_rules(with_values(results), gates)):
+            if objection := objection_in(apply_rules(with_values(results), gates), results, gates):
                 return replace(comparison, checks=(*comparison.checks, objection))
     return comparison
 

@@ -30,6 +30,7 @@ from .detectors import Detector, Samples, above, below
 MISSING, DAMAGED, WRONG_START, DRIFTING, INFLATED = "missing", "damaged", "wrong_start", "drifting", "inflated"
 SWAPPED_COLOURS = "swapped_colours"
 #: Artefacts that other code refers to by name. STATIC is pure noise, like the static of a television.
+REPEAT = "repeat"
 BLANK, STATIC, SOFT, NOISY, BRIGHT, STILL_START = "blank", "static", "soft", "noisy", "bright", "still_start"
 #: A sample with one of these artefacts is ruined. A blank picture or pure noise hides all other artefacts, and a
 #: clip that stands still hides the artefacts of motion.
@@ -113,7 +114,7 @@ _ROWS = (
         OFF_PROMPT,
         Detector(find.strangers, in_twos=True, in_base=find.twins),
     ),
-    Fault("repeat", "look like another seed's", ALIKE, Detector(find.repeats)),
+    Fault(REPEAT, "look like another seed's", ALIKE, Detector(find.repeats)),
     Fault("still", "stand still", STILL, Detector(find.still, rare=True), cause="freeze"),
     Fault("halted", "stop before the end", STILL, Detector(find.halted), cause="freeze"),
     Fault(

@@ -46,11 +46,37 @@ def test_the_newest_clips_of_a_kept_folder_are_judged_after_many_sound_jobs(spee
     assert (OBJECTION in comparison.summary[0]) == (speed == 1)
 
 
-def test_a_second_take_of_a_few_prompts_leaves_a_close_student_passing() -> None:
-    def large(scene: int) -> np.ndarray:
-        """Damage is only looked for in samples of this size."""
-        return np.stack([cv2.resize(frame, (144, 128), interpolation=cv2.INTER_CUBIC) for frame in pan(scene)])
+def large(scene: int) -> np.ndarray:
+    """Damage is only looked for in samples of this size."""
+    return np.stack([cv2.resize(frame, (144, 128), interpolation=cv2.INTER_CUBIC) for frame in pan(scene)])
 
+
+def write_seed(folder: str, seed: int, make: Callable[[int], np.ndarray]) -> None:
+    for scene in SCENES:
+        write_video(Path(folder, f"scene{scene}_seed{seed}.mp4"), make(scene), 8)
+
+
+def test_another_seed_may_show_the_scene_of_the_base_from_the_other_side() -> None:
+    write_seed("base", 0, large)
+    write_seed("student", 0, lambda scene: large(scene) // 2 * 2)
+    write_seed("student", 1, lambda scene: large(scene)[:, :, ::-1].copy())
+    assert compare().passed
+
+
+@pytest.mark.parametrize("grain", [0, 1])
+def test_a_student_that_ignores_its_seed_does_not_pass_against_one_seed(grain: int) -> None:
+    rng = np.random.default_rng(0)
+    write_seed("base", 0, large)
+    for seed in range(3):
+        write_seed("student", seed, lambda scene: large(scene) | rng.integers(0, grain + 1, (4, 128, 144, 1), np.uint8))
+    comparison = compare()
+    assert comparison.verdict == "undecided"
+    assert "12 of 12 prompts have the same sample for all seeds" in comparison.summary[0]
+    Path("gates.toml").write_text('allow = ["repeat"]')
+    assert compare("gates.toml").passed
+
+
+def test_a_second_take_of_a_few_prompts_leaves_a_close_student_passing() -> None:
     job("base", 1, large)
     job("student", 1, lambda scene: large(scene) // 2 * 2)
     job("student", 2, lambda scene: large(scene + 100), scenes=range(3))
