@@ -37,7 +37,8 @@ ACCEPT = "--accept --allow-undecided --reason upgrade"  # the options that renew
 def check_not_judged(aligned: Aligned, gates: Gates, outcomes: Sequence[Outcome]) -> list[Check]:
     """Return a check for each gap that rules out a pass. `outcomes` are what the `gates` have decided."""
     results = aligned.results
-    checks = [*_stale_results(results), *check_networks(results, gates), *_other_versions(results, gates)]
+    checks = [*_stale_results(results), *_replaced_samples(results.student)]
+    checks += [*check_networks(results, gates), *_other_versions(results, gates)]
     if not gates.allows(MISSING):  # a user who accepts missing samples also accepts samples without a usable partner
         checks += _unreadable_in_base(results)
         checks += _samples_without_partner(results)
@@ -79,6 +80,14 @@ def _stale_results(results: AlignedResults) -> Iterator[Check]:
             yield Check(f"stale {side}", UNDECIDED, f"the {side}'s result is stale", evidence=NotJudged(advice))
 
 
+def _replaced_samples(student: SavedResult) -> Iterator[Check]:
+    """Yield a check if the student's files have changed since its result was measured. A baseline is meant to describe
+    an earlier state, so its files may change."""
+    if not student.result.is_baseline and student.changed_files:
+        advice = f"benchmark the student again, since these have changed: {listed(student.changed_files)}"
+        yield Check("replaced samples", UNDECIDED, "its result is older than its samples", evidence=NotJudged(advice))
+
+
 def _other_versions(results: AlignedResults, gates: Gates) -> Iterator[Check]:
     """Yield a check if a gate or the counts of artefacts need a measurement whose version differs between the sides.
 
@@ -111,13 +120,10 @@ def _command_to_repeat(saved: SavedResult) -> str:
 
 def _unreadable_in_base(results: AlignedResults) -> Iterator[Check]:
     """Yield a check if the base has unreadable samples, whose partners could not be judged. Another tool's files may be
-    odd, so a few of them are tolerated, and so are those that are unreadable on both sides."""
-    base, student = results.rows
+    odd, so a few of them are tolerated."""
+    base, _ = results.rows
     unreadable = [key for key, row in base.items() if not is_readable(row)]
-    tolerated = 0.0
-    if results.base.is_from_another_tool:
-        unreadable = [key for key in unreadable if key not in student or is_readable(student[key])]
-        tolerated = tolerated_samples(len(base))
+    tolerated = tolerated_samples(len(base)) if results.base.is_from_another_tool else 0
     if len(unreadable) > tolerated:
         text = f"{len(unreadable)} of the base's {len(base)} {results.sample_noun} cannot be read"
         advice = f"replace the base's {listed([base[key]['file'] for key in unreadable])}, and measure the base again"

@@ -13,6 +13,7 @@ import re
 import shlex
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from itertools import compress
@@ -187,10 +188,25 @@ class SavedResult:
     def file_of(self, row: Mapping[str, str]) -> Path:
         """Return the file of a row of items.csv. Raises UserError if the file has changed since it was measured, or
         lies outside the folder of the samples."""
-        path = path_inside(self.home, row["file"])
-        if row.get("sha256") and path.exists() and digest(path) != row["sha256"]:
+        if self._has_changed(row):
             raise UserError(f"{row['file']} was changed since it was measured")
-        return path
+        return path_inside(self.home, row["file"])
+
+    @cached_property
+    def changed_files(self) -> list[str]:
+        """The samples' files whose content has changed since it was measured. A file that is gone has not changed."""
+        changed = []
+        for row in self.items:
+            with suppress(UserError):  # a file outside the folder of the samples is never read
+                if self._has_changed(row):
+                    changed.append(row["file"])
+        return changed
+
+    def _has_changed(self, row: Mapping[str, str]) -> bool:
+        if not row.get("sha256"):
+            return False
+        path = path_inside(self.home, row["file"])
+        return path.exists() and digest(path) != row["sha256"]
 
     @property
     def inapplicable_artefacts(self) -> tuple[str, ...]:

@@ -102,8 +102,12 @@ def with_first_baseline(aligned: Aligned, student: SavedResult, options: Network
     if folder is None:
         return aligned
     try:
+        first = read_saved(folder)
+        history = first.result.measured.accepted
+        if history and history == aligned.results.base.result.measured.accepted:
+            raise UserError(f"{folder} has been overwritten with the present baseline")
         # The seeds may have changed since the first baseline, if the user accepted a result with --other-noise.
-        against_first = align_saved(read_saved(folder), student, same_noise=False, options=options)
+        against_first = align_saved(first, student, same_noise=False, options=options)
     except UserError as error:
         return replace(aligned, first=str(error))
     return replace(aligned, first=against_first)

@@ -16,6 +16,7 @@ from pdmd.benchmark.generating import reuse, writer
 from pdmd.benchmark.render.formats.markdown_text import escape
 from pdmd.benchmark.results.saved import read_saved
 from pdmd.errors import Stopped, UserError
+from pdmd.media import write_video
 from tests.support.ci_project import BUILT_IN, FUNCTION, KILLED, Checkout, Job, import_what_jobs_need, run
 from tests.support.moving_squares import NAMES, clips
 from tests.support.panning_clips import pan
@@ -197,6 +198,39 @@ def test_a_model_that_dies_does_not_pass_on_what_it_made_before(failure, code, h
     assert run(Job(compare=()), Checkout(), project) == [0, 0]
 
 
+def write_pans(*folders: str) -> None:
+    for folder in folders:
+        for scene in range(8):
+            write_video(Path(folder, f"scene{scene}.mp4"), pan(scene), 8)
+
+
+def test_a_result_does_not_pass_once_its_samples_are_replaced(tmp_path, monkeypatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    write_pans("base", "student")
+    assert pdmd.compare("base", "student", flow="dis-2", out="out", quiet=True).passed
+
+    frozen = pan(3)[:1].repeat(len(pan(3)), axis=0)
+    write_video(Path("base/scene3.mp4"), frozen, 8)  # the base's stored values still describe the base
+    assert pdmd.compare("out/base", "out/student", quiet=True).passed
+    write_video(Path("student/scene3.mp4"), frozen, 8)
+    comparison = pdmd.compare("out/base", "out/student", quiet=True)
+    assert comparison.verdict == "undecided"
+    assert "its result is older than its samples" in comparison.summary[0]
+
+    shutil.rmtree("student")  # a result may be archived without its samples
+    assert pdmd.compare("out/base", "out/student", quiet=True).passed
+
+
+def test_clips_that_neither_model_has_finished_rule_out_a_pass(tmp_path, monkeypatch) -> None:
+    monkeypatch.chdir(tmp_path)
+    write_pans("base", "student")
+    for file in Path().glob("*/scene[67].mp4"):
+        file.write_bytes(b"")
+    comparison = pdmd.compare("base", "student", flow="dis-2", out="out", quiet=True)
+    assert comparison.verdict == "undecided"
+    assert "2 of the base's 8 clips cannot be read" in comparison.summary[0]
+
+
 def test_an_exit_in_a_function_is_an_error_in_python_too(tmp_path) -> None:
     with pytest.raises(UserError, match=r"sys\.exit\('why'\)"):
         bench([lambda prompt, seed: sys.exit("why")], tmp_path)
@@ -214,13 +248,18 @@ def test_only_the_results_that_a_command_replaces_stay_marked(cli, tmp_path) -> 
 # A baseline that has lost a part
 
 
-@pytest.mark.parametrize("lost", ["signatures.npz", "first", "first/result.json", "first/signatures.npz", "rows"])
+@pytest.mark.parametrize(
+    "lost", ["signatures.npz", "first", "first/result.json", "first/signatures.npz", "rows", "content of first"]
+)
 def test_a_baseline_that_lacks_a_part_passes_nothing_until_the_user_begins_anew(lost, project) -> None:
     assert run(Job(compare=ACCEPT), Checkout(speed=0.95), project) == [0, 0]
     path = project / "baseline" / lost
     if lost == "rows":
         items = path.with_name("items.csv")
         items.write_text("".join(items.read_text().splitlines(keepends=True)[:-2]))
+    elif lost == "content of first":
+        for file in path.parent.glob("*.*"):
+            shutil.copy(file, path.with_name("first"))
     elif path.is_dir():
         shutil.rmtree(path)
     else:
