@@ -22,7 +22,6 @@ from pdmd.errors import UserError
 from ...artefacts.detectors import ItemRow, newly_pure_noise
 from ...features.dis import VERSIONS as DIS_BY_VERSION
 from ...features.estimators import RAFT
-from ...metrics.optical_flow import MAX_SLOW_DRIFT
 from ...metrics.table import FLOW, SUBJECT_MOTION
 from ...results.saved import key_of
 from ...results.values import without_blank_frames
@@ -30,6 +29,7 @@ from ...samples.frame_format import size_of
 from ...scoring.workers import TaskProgress, in_parallel
 from ..corrections import Rule
 from ..paired_values import PairedValues
+from ..scales import FLOW_FLOOR
 from .added_noise import measure_with_noise
 from .aligned_results import AlignedResults
 from .corrected_values import corrected
@@ -83,7 +83,7 @@ def _equalise_flows(flows: _PromptMeans, clips: list[PairedClip], results: Align
         clip for clip in clips if clip.extra_noise and (clip.partner_side, key_of(clip.partner)) not in pure_noise
     ]
     equalised: set[str] = set()
-    left_out = {clip.prompt for clip in clips if _may_hide_motion_of_base(clip, results)}
+    left_out = {clip.prompt for clip in clips if clip.side == BASE and _may_hide_all_motion(clip, results)}
     for clip, partner_with_noise in _measure_partners(noisier, FLOW, results):
         if partner_with_noise is not None:
             change = _equalised_flow(clip, partner_with_noise) - clip.partner_value
@@ -224,11 +224,9 @@ def _equalised_flow(clip: PairedClip, partner_with_noise: float) -> float:
     return median((clip.partner_value, clip.value, partner_with_noise))
 
 
-def _may_hide_motion_of_base(clip: PairedClip, results: AlignedResults) -> bool:
-    """Return whether a clip of the base has strong grain, and DIS finds no motion in it. A frozen partner would then
-    seem to lose nothing."""
-    looks_still = clip.value <= MAX_SLOW_DRIFT
-    return clip.side == BASE and clip.noise > STRONG_NOISE and looks_still and flow_of(results.base) != RAFT
+def _may_hide_all_motion(clip: PairedClip, results: AlignedResults) -> bool:
+    """Return whether a clip has strong grain, and DIS finds no motion in it. It may move all the same."""
+    return clip.noise > STRONG_NOISE and clip.value <= FLOW_FLOOR and flow_of(results.base) != RAFT
 
 
 def _may_differ_by_noise(clip: PairedClip, results: AlignedResults) -> bool:
@@ -239,7 +237,7 @@ def _may_differ_by_noise(clip: PairedClip, results: AlignedResults) -> bool:
     """
     has_more_flow = clip.value >= clip.partner_value
     if flow_of(results.base) != RAFT:
-        return has_more_flow or clip.extra_noise > STRONG_NOISE
+        return has_more_flow or _may_hide_all_motion(clip, results)
     most_from_noise = RAFT_FLOW_PER_NOISE * clip.extra_noise * min(size_of(clip.row))
     return has_more_flow and most_from_noise > NEGLIGIBLE_SHARE * clip.value
 
