@@ -150,9 +150,10 @@ def accept(
         now = datetime.now(UTC).isoformat(timespec="seconds")
         entry = {"when": now, "reason": reason.strip(), "replaced": replaced, "comparison": without_folders(outcome)}
         plan = _plan_for_first(target, saved, comparison, parsed_gates)
+        record = {"accepted": [*history, entry]} | _record_of_first(target, plan)
         with replacing(target.parent) as change:
             set_aside = _keep_old_baselines(change, target, plan)
-            _write_baseline(change, saved, target, [*history, entry], plan.keeps_first)
+            _write_baseline(change, saved, target, record)
     return Accepted(target, entry, comparison, plan.why_reset, set_aside, _needs_of_a_job(saved))
 
 
@@ -314,6 +315,14 @@ def _plan_for_first(baseline: Path, new: SavedResult, comparison: Comparison | N
     return _FirstPlan(keeps_first=True, is_cleared=has_first, takes_old_baseline=True, why_reset=why_reset)
 
 
+def _record_of_first(baseline: Path, plan: _FirstPlan) -> dict[str, Any]:
+    """Return what the new baseline records about first/, so that a comparison notices if it is lost or replaced."""
+    checksum = ""
+    if plan.keeps_first:
+        checksum = read_saved(baseline if plan.takes_old_baseline else _first_file(baseline)).samples_sha256
+    return {KEEPS_FIRST: plan.keeps_first, "first_sha256": checksum}
+
+
 def _is_usable(old: Path, new: Path, gates: Gates | None) -> bool:
     """Return whether an `old` result is whole and can be compared with the `new` one, as a first baseline must."""
     try:
@@ -352,10 +361,10 @@ def _first_file(baseline: Path) -> Path:
 # The files.
 
 
-def _write_baseline(change: Change, saved: SavedResult, target: Path, history: list[Any], keeps_first: bool) -> None:
-    """Write a result as the baseline `target`, with its `history` in the provenance."""
+def _write_baseline(change: Change, saved: SavedResult, target: Path, record: dict[str, Any]) -> None:
+    """Write a result as the baseline `target`, and add the `record` of its history to the provenance."""
     _copy_companion_files(change, saved.path, target)
-    provenance = dict(saved.result.provenance) | {"accepted": history, KEEPS_FIRST: keeps_first}
+    provenance = dict(saved.result.provenance) | record
     generation = dict(saved.result.generation)
     # The path to another tool's samples is relative to the result, which is moving, so it has to be written anew.
     if folder := schema.media_folder(saved.result, saved.path):

@@ -42,6 +42,7 @@ def check_not_judged(aligned: Aligned, gates: Gates, outcomes: Sequence[Outcome]
     if not gates.allows(MISSING):  # a user who accepts missing samples also accepts samples without a usable partner
         checks += _unreadable_in_base(results)
         checks += _samples_without_partner(results)
+        checks += _pairs_without_flow(aligned, outcomes)
     if not gates.allows(NOISY):
         checks += _flow_hidden_by_grain(aligned, outcomes)
     if gates.includes_defaults:  # with extends = "none", the user has chosen what is judged
@@ -141,6 +142,20 @@ def _samples_without_partner(results: AlignedResults) -> Iterator[Check]:
         text = f"{len(unpaired)} of its {len(student)} {results.sample_noun} have no partner in the base"
         advice = f"give the base its partners for {listed(unpaired)}, or take these files out of the student's folder"
         yield Check("samples without a partner", UNDECIDED, text, evidence=NotJudged(advice))
+
+
+def _pairs_without_flow(aligned: Aligned, outcomes: Sequence[Outcome]) -> Iterator[Check]:
+    """Yield a check if more than a few pairs have no flow on either side, such as clips that are cut to one frame."""
+    gated = {outcome.metric for outcome in outcomes}
+    pairs = aligned.results.paired_rows
+    for values in aligned.values:
+        if not (values.is_flow and values.metric in gated):
+            continue
+        files = [row["file"] for base_row, row in pairs if not base_row[values.metric] and not row[values.metric]]
+        if len(files) > tolerated_samples(len(pairs)):
+            text = f"{len(files)} of {len(pairs)} pairs of clips have no flow"
+            advice = f"replace or remove {listed(files)} on both sides"
+            yield Check("pairs without flow", UNDECIDED, text, evidence=NotJudged(advice))
 
 
 def _flow_hidden_by_grain(aligned: Aligned, outcomes: Sequence[Outcome]) -> Iterator[Check]:

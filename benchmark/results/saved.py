@@ -23,7 +23,7 @@ from typing import Any
 
 from pdmd.domains import domain_of
 from pdmd.errors import UserError
-from pdmd.io.checksums import digest
+from pdmd.io.checksums import digest, json_sha256
 from pdmd.io.csv_file import read_csv
 from pdmd.io.files import parse_json, refuse_pointers
 from pdmd.io.outputs import is_set_aside
@@ -201,6 +201,11 @@ class SavedResult:
                 if self._has_changed(row):
                     changed.append(row["file"])
         return changed
+
+    @property
+    def samples_sha256(self) -> str:
+        """One checksum of all measured files. It identifies a result, whatever has happened to its line ends."""
+        return json_sha256(sorted(row.get("sha256", "") for row in self.items))
 
     def _has_changed(self, row: Mapping[str, str]) -> bool:
         if not row.get("sha256"):

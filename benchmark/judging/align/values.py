@@ -103,9 +103,9 @@ def with_first_baseline(aligned: Aligned, student: SavedResult, options: Network
         return aligned
     try:
         first = read_saved(folder)
-        history = first.result.measured.accepted
-        if history and history == aligned.results.base.result.measured.accepted:
-            raise UserError(f"{folder} has been overwritten with the present baseline")
+        recorded = aligned.results.base.result.measured.first_sha256
+        if recorded and recorded != first.samples_sha256:
+            raise UserError(f"{folder} no longer has the result that was accepted")
         # The seeds may have changed since the first baseline, if the user accepted a result with --other-noise.
         against_first = align_saved(first, student, same_noise=False, options=options)
     except UserError as error:

@@ -221,14 +221,19 @@ def test_a_result_does_not_pass_once_its_samples_are_replaced(tmp_path, monkeypa
     assert pdmd.compare("out/base", "out/student", quiet=True).passed
 
 
-def test_clips_that_neither_model_has_finished_rule_out_a_pass(tmp_path, monkeypatch) -> None:
+@pytest.mark.parametrize(
+    ("frames", "reason"), [(0, "2 of the base's 8 clips cannot be read"), (1, "2 of 8 pairs of clips have no flow")]
+)
+def test_clips_that_neither_model_has_finished_rule_out_a_pass(frames, reason, tmp_path, monkeypatch) -> None:
     monkeypatch.chdir(tmp_path)
     write_pans("base", "student")
-    for file in Path().glob("*/scene[67].mp4"):
+    for file in list(Path().glob("*/scene[67].mp4")):
         file.write_bytes(b"")
+        if frames:
+            write_video(file, pan(int(file.stem[-1]), frames), 8)
     comparison = pdmd.compare("base", "student", flow="dis-2", out="out", quiet=True)
     assert comparison.verdict == "undecided"
-    assert "2 of the base's 8 clips cannot be read" in comparison.summary[0]
+    assert reason in comparison.summary[0]
 
 
 def test_an_exit_in_a_function_is_an_error_in_python_too(tmp_path) -> None:
@@ -258,8 +263,9 @@ def test_a_baseline_that_lacks_a_part_passes_nothing_until_the_user_begins_anew(
         items = path.with_name("items.csv")
         items.write_text("".join(items.read_text().splitlines(keepends=True)[:-2]))
     elif lost == "content of first":
-        for file in path.parent.glob("*.*"):
-            shutil.copy(file, path.with_name("first"))
+        assert run(Job(), Checkout(speed=0.98), project) == [0]
+        for file in path.with_name("first").iterdir():
+            shutil.copy(project / "out" / "mine-make" / file.name, file)
     elif path.is_dir():
         shutil.rmtree(path)
     else:
