@@ -73,7 +73,7 @@ def _loss_in(comparison: Comparison, results: AlignedResults) -> str:
 def _ignored_seeds(results: AlignedResults) -> str:
     """Say how many prompts have the same sample for all seeds, or return "" if hardly any has.
 
-    The count of duplicates leaves out the prompts of which the base has a single seed, so only these are counted here.
+    A prompt only counts if the base has one seed for it. With more seeds, the artefact `repeat` finds such copies.
     """
     if not _states_all_seeds(results.student):
         return ""

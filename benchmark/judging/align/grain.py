@@ -1,4 +1,4 @@
-"""Says which clips have so much more noise than their partners that their motion cannot be compared as it is.
+"""Finds the clips that are much noisier than their partners. Their flow needs a correction before it is compared.
 
 Noise adds flow to a still clip, and hides motion from DIS: a strongly grainy pan can have a flow of 0. What is done
 about it depends on how many of a model's clips are noisier than their partners:

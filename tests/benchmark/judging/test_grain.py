@@ -28,7 +28,7 @@ def wall(scene: int, speed: int, grain: float = 0) -> np.ndarray:
 
 @pytest.fixture
 def compare(tmp_path, monkeypatch) -> Callable[..., Comparison]:
-    """Return a function that compares two models, of which the sides in `grainy` have `count` grainy clips."""
+    """Return a function that compares two models. Each side that `grainy` names gets `count` grainy clips."""
     monkeypatch.chdir(tmp_path)
 
     def run(grainy: str, count: int, speed: int = 2, seeds: int = 1, gates: str | None = None) -> Comparison:
