@@ -212,9 +212,9 @@ def _wilson_arms(share: float, n: int, z: float) -> tuple[float, float]:
     return share - (middle - half), middle + half - share
 
 
-def sign_test(worse: int, better: int) -> float:
+def sign_test(worse: int, better: int, chance_of_worse: float = 0.5) -> float:
     """Return the one-sided p-value that at least `worse` prompts get worse, if each change is a coin flip."""
-    return float(special.bdtr(better, worse + better, 0.5))
+    return at_most(better, worse + better, 1 - chance_of_worse)
 
 
 def at_most(count: int, n: int, chance: float) -> float:

@@ -4,8 +4,8 @@ Only the seeds that both sides have are paired. The student's other samples of t
 Before a student passes, judge.py compares it again with these samples included, and without pairing them by seed:
 
 - It takes all of the student's samples, since the further seeds may be the only bad ones.
-- For another tool's folder, it also takes only the last samples of each prompt. The folder may hold several models'
-  samples, of which the last are the newest: ComfyUI writes fox_00003_.mp4 beside the clips of the two jobs before.
+- If the files have counters in place of seeds, it also takes only the last samples of each prompt. The folder may hold
+  several models' samples: ComfyUI writes the newest, fox_00003_.mp4, beside the clips of the two jobs before.
 
 Unpaired samples scatter more than pairs do. So a wide interval is no objection here, but any sign of a loss is.
 """
@@ -37,7 +37,7 @@ def with_further_seeds(results: AlignedResults) -> Iterator[AlignedResults]:
     with_all = replace(results, unpaired_prompts=frozenset(prompts))
     yield with_all
 
-    if results.student.is_from_another_tool:
+    if not _states_all_seeds(results.student):
         newest = set[Key]()
         for prompt, rows in results.student.by_prompt.items():
             count = len(results.base.by_prompt.get(prompt, rows))

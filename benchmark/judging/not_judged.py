@@ -14,6 +14,7 @@ from pdmd.errors import listed
 
 from ..artefacts.faults import MISSING, NOISY
 from ..metrics.table import TOPICS, compares_seeds, plain_title, spec
+from ..results.newer_samples import newer_samples
 from ..results.saved import SavedResult, bench_command
 from ..results.schema import STATISTICS
 from ..results.stale import why_stale
@@ -84,8 +85,10 @@ def _stale_results(results: AlignedResults) -> Iterator[Check]:
 def _replaced_samples(student: SavedResult) -> Iterator[Check]:
     """Yield a check if the student's files have changed since its result was measured. A baseline is meant to describe
     an earlier state, so its files may change."""
-    if not student.result.is_baseline and student.changed_files:
-        advice = f"benchmark the student again, since these have changed: {listed(student.changed_files)}"
+    if student.result.is_baseline:
+        return
+    if files := newer_samples(student):
+        advice = f"benchmark the student again, since these are new or have changed: {listed(files)}"
         yield Check("replaced samples", UNDECIDED, "its result is older than its samples", evidence=NotJudged(advice))
 
 

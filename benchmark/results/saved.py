@@ -13,7 +13,6 @@ import re
 import shlex
 from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from itertools import compress
@@ -143,7 +142,7 @@ class SavedResult:
         record = self.result.record(MISSING_REASON_FROM[metric])
         if not record.is_measured:
             return record
-        if metric in CONTENT and self.result.metric("fidelity"):  # a test world has this better metric instead
+        if metric in CONTENT and self.result.is_toy_world:  # a test world has this better metric instead
             return MetricRecord("inapplicable")
         file = self.embeddings_file(metric)
         return record if file.is_file() else replace(record, status="lost", reason=f"{file.name} is missing")
@@ -188,26 +187,17 @@ class SavedResult:
     def file_of(self, row: Mapping[str, str]) -> Path:
         """Return the file of a row of items.csv. Raises UserError if the file has changed since it was measured, or
         lies outside the folder of the samples."""
-        if self._has_changed(row):
+        if self.has_changed(row):
             raise UserError(f"{row['file']} was changed since it was measured")
         return path_inside(self.home, row["file"])
-
-    @cached_property
-    def changed_files(self) -> list[str]:
-        """The samples' files whose content has changed since it was measured. A file that is gone has not changed."""
-        changed = []
-        for row in self.items:
-            with suppress(UserError):  # a file outside the folder of the samples is never read
-                if self._has_changed(row):
-                    changed.append(row["file"])
-        return changed
 
     @property
     def samples_sha256(self) -> str:
         """One checksum of all measured files. It identifies a result, whatever has happened to its line ends."""
         return json_sha256(sorted(row.get("sha256", "") for row in self.items))
 
-    def _has_changed(self, row: Mapping[str, str]) -> bool:
+    def has_changed(self, row: Mapping[str, str]) -> bool:
+        """Return whether a row's file has other content than was measured. A file that is gone has not changed."""
         if not row.get("sha256"):
             return False
         path = path_inside(self.home, row["file"])

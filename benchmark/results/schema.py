@@ -144,6 +144,11 @@ class Result:
     def metric(self, name: str) -> Metric | None:
         return next((metric for metric in self.metrics if metric.name == name), None)
 
+    @property
+    def is_toy_world(self) -> bool:
+        """Whether the samples show a built-in test world. Only those have the metric `fidelity`."""
+        return self.metric("fidelity") is not None
+
     def record(self, name: str) -> MetricRecord:
         return self.records.get(name) or MetricRecord("absent")
 

@@ -85,9 +85,30 @@ class AlignedResults:
         frame rate. A `Samples` has one side's `rows`, and for each row the other side's, in `partners`."""
         base, student = self.readable
         ids = [prompt for prompt in base if prompt in student and prompt not in self.format_mismatches]
-        base_samples = _with_partners(ids, base, other_side=student)
-        student_samples = _with_partners(ids, student, other_side=base)
-        return base_samples, student_samples
+        return self._with_partners(ids, base, other_side=student), self._with_partners(ids, student, other_side=base)
+
+    def _with_partners(
+        self, ids: Sequence[str], this_side: Mapping[str, list[ItemRow]], other_side: Mapping[str, list[ItemRow]]
+    ) -> Samples:
+        """Return one side's samples of the prompts `ids`, each with its partner. Both sides map prompt ids to rows.
+
+        The partner is the other side's sample with the same seed. If there is none, it is the other side's first sample
+        of the prompt.
+
+        In the `unpaired_prompts`, a partner has another seed wherever possible. Samples of different seeds differ more,
+        so otherwise only the student's further seeds could be blurrier or shakier than their partners by chance.
+        """
+        rows, partners = [], []
+        for prompt in ids:
+            candidates = other_side[prompt]
+            by_seed = {candidate["seed"]: candidate for candidate in candidates}
+            for row in this_side[prompt]:
+                partner = by_seed.get(row["seed"], candidates[0])
+                if prompt in self.unpaired_prompts:
+                    partner = next((other for other in candidates if other["seed"] != row["seed"]), partner)
+                rows.append(row)
+                partners.append(partner)
+        return Samples(rows, partners, other_seed_counts={prompt: len(other_side[prompt]) for prompt in ids})
 
     @property
     def base_samples(self) -> Samples:
@@ -219,7 +240,7 @@ class AlignedResults:
     @cached_property
     def grainy_pairs(self) -> Mapping[Key, str]:
         """The names of the few files, of either side, whose grain may hide their motion from DIS, by key."""
-        if self.is_toy_world or not self.both_have(name_by_dis(FLOW)):
+        if self.base.result.is_toy_world or not self.both_have(name_by_dis(FLOW)):
             return {}
         grainy: dict[Key, str] = {}
         for samples in self.samples:
@@ -265,11 +286,6 @@ class AlignedResults:
     def sample_noun(self) -> str:
         """The word for the samples in messages: "images" or "clips"."""
         return "clips" if self.base.has_clips or self.student.has_clips else "images"
-
-    @property
-    def is_toy_world(self) -> bool:
-        """Whether the samples show a built-in toy world. Its clips have no grain."""
-        return self.base.result.metric("fidelity") is not None  # only the toys have that metric
 
     @property
     def has_seeds(self) -> bool:
@@ -398,21 +414,3 @@ class AlignedResults:
 
 def _readable(rows: Mapping[Key, ItemRow]) -> dict[Key, ItemRow]:
     return {key: row for key, row in rows.items() if is_readable(row)}
-
-
-def _with_partners(
-    ids: Sequence[str], this_side: Mapping[str, list[ItemRow]], other_side: Mapping[str, list[ItemRow]]
-) -> Samples:
-    """Return one side's samples of the prompts `ids`, each with its partner. Both sides map prompt ids to rows.
-
-    The partner is the other side's sample with the same seed. If there is none, it is the other side's first sample of
-    the prompt.
-    """
-    rows, partners = [], []
-    for prompt in ids:
-        candidates = other_side[prompt]
-        by_seed = {candidate["seed"]: candidate for candidate in candidates}
-        for row in this_side[prompt]:
-            rows.append(row)
-            partners.append(by_seed.get(row["seed"], candidates[0]))
-    return Samples(rows, partners, other_seed_counts={prompt: len(other_side[prompt]) for prompt in ids})

@@ -33,7 +33,7 @@ def with_motion_corrected(
         values = replace(values, same_files=results.same_files)
         if values.is_flow:
             values = _without_slow_drift(_with_measured_means(values), results)
-            if not results.is_toy_world:
+            if not results.base.result.is_toy_world:  # its clips have no grain
                 values, grain_notes = under_equal_noise(values, results)
             all_values.append(corrected(values, replace(values, has_floor=True), Rule.FLOOR, ON_FLOOR))
         elif values.quantity == "steadiness":

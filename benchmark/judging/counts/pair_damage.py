@@ -24,6 +24,7 @@ from ...artefacts.cells import LUMA
 from ...artefacts.detectors import STOPS_EARLY, ItemRow
 from ...artefacts.faults import FAULTS, MIRRORED, SCENE
 from ...artefacts.same_sample import MAX_MISPLACED, Damage
+from ..align.grain import STRONG_NOISE
 from .damage import damage_above_tolerance, is_gross
 from .framing import shared_parts
 from .harmless_changes import StuckCells, with_sharpness_of, with_things_in_place, with_tone_of
@@ -66,6 +67,8 @@ class PairJudge:
         share_before_base_moves = float(base_row.get("still_lead") or 0)
         if share_before_base_moves > STARTS_LATE:
             ignored.append("jump")  # against such a base, any motion at the start looks like a jump
+        if float(base_row.get("noise") or 0) > STRONG_NOISE:
+            ignored.append("blur")  # its grain would count as detail. The gate on sharpness cancels grain out
 
         damages = self._unexcused_damage(pair, ignored)
         if runs_backward(pair):

@@ -47,7 +47,7 @@ class PairedCounts:
     @property
     def p(self) -> float:
         """The one-sided p-value of a sign test over prompts, which is small if the artefact has risen."""
-        return sign_test(self.worse_prompt_count, self.better_prompt_count)
+        return sign_test(self.worse_prompt_count, self.better_prompt_count, self._chance_of_worse())
 
     @staticmethod
     def together(counts: Sequence[PairedCounts]) -> PairedCounts:
@@ -82,6 +82,20 @@ class PairedCounts:
         student_shares = _share_by_prompt(self.student, self.student_prompt_indices)
         return student_shares - base_shares
 
+    def _chance_of_worse(self) -> float:
+        """Return the probability that a prompt which differs is worse, if the two models are equal.
+
+        It is a half if both have equally many seeds. But an artefact in one of five samples is the student's with
+        probability 0.8, if four of the five are the student's.
+        """
+        base_seeds, student_seeds = np.bincount(self.base_prompt_indices), np.bincount(self.student_prompt_indices)
+        differing = np.flatnonzero(self._rise_by_prompt)
+        if not differing.size or np.array_equal(base_seeds, student_seeds):
+            return 0.5
+        affected_prompts = np.r_[self.base_prompt_indices[self.base], self.student_prompt_indices[self.student]]
+        affected = np.bincount(affected_prompts)  # by prompt, the samples of either model that have the artefact
+        return float(np.mean([_chance_of_rise(affected[i], base_seeds[i], student_seeds[i]) for i in differing]))
+
     def _count_as_evidence(self, prompt_mask: np.ndarray) -> int:
         """Return how many independent pieces of evidence the marked prompts are: one each, or half if `in_twos`."""
         return math.ceil(prompt_mask.sum() / 2) if self.in_twos else int(prompt_mask.sum())
@@ -89,3 +103,17 @@ class PairedCounts:
 
 def _share_by_prompt(has_artefact: np.ndarray, prompt_indices: np.ndarray) -> np.ndarray:
     return np.bincount(prompt_indices, has_artefact) / np.bincount(prompt_indices)
+
+
+def _chance_of_rise(affected: int, base_seeds: int, student_seeds: int) -> float:
+    """Return the probability that the student has the larger share of artefacts in a prompt, given that the shares
+    differ, if the prompt's `affected` samples are drawn at random from all its samples."""
+    worse = better = 0
+    for in_student in range(affected + 1):
+        in_base = affected - in_student
+        ways = math.comb(student_seeds, in_student) * math.comb(base_seeds, in_base)
+        if in_student * base_seeds > in_base * student_seeds:
+            worse += ways
+        elif in_student * base_seeds < in_base * student_seeds:
+            better += ways
+    return worse / (worse + better)

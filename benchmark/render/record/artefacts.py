@@ -52,7 +52,6 @@ def artefacts_of(saved: SavedResult) -> list[Artefact]:
     if not rows:
         return []
     samples = Samples(rows, rows)  # detectors take pairs, so each sample is paired with itself
-    is_toy_world = saved.result.metric("fidelity") is not None  # only pdmd's synthetic worlds have this metric
     artefacts = []
     for name, has_artefact in find_artefacts(samples, student=False).items():  # a flag for each row
         detector = detectors()[name]
@@ -64,7 +63,7 @@ def artefacts_of(saved: SavedResult) -> list[Artefact]:
             continue
         # In a toy world, some detectors only guess from thumbnails at what `fidelity` knows exactly. And its regular
         # textures, such as the asphalt of `sprites`, pass for blocks. Such counts would be false alarms.
-        is_unreliable = is_only_a_guess(name, saved.result) or (is_toy_world and name == "blocky")
+        is_unreliable = is_only_a_guess(name, saved.result) or (saved.result.is_toy_world and name == "blocky")
         affected = list(compress(rows, has_artefact))
         if affected and not is_unreliable and name not in saved.inapplicable_artefacts:
             prompts, files = [row["id"] for row in affected], [row["file"] for row in affected]

@@ -78,7 +78,7 @@ def is_only_a_guess(artefact: str, result: Result) -> bool:
     three artefacts are samples that look like another prompt's ("twin"), samples that show what the base shows for
     another prompt ("stranger"), and clips that look like a sliding still picture ("dead").
     """
-    return artefact in ("twin", "stranger", "dead") and result.metric("fidelity") is not None
+    return artefact in ("twin", "stranger", "dead") and result.is_toy_world
 
 
 def _without_repeats(checks: Iterable[Check]) -> list[Check]:

@@ -221,6 +221,28 @@ def test_a_result_does_not_pass_once_its_samples_are_replaced(tmp_path, monkeypa
     assert pdmd.compare("out/base", "out/student", quiet=True).passed
 
 
+@pytest.mark.parametrize("name", ["scene3_00002.mp4", "second job/scene3.mp4", "scene3_new.mov"])
+@pytest.mark.parametrize("keeps_old_files", [True, False])
+def test_a_result_does_not_pass_once_its_folder_has_new_samples(tmp_path, monkeypatch, name, keeps_old_files) -> None:
+    monkeypatch.chdir(tmp_path)
+    write_pans("base", "student")
+    write_video(Path(name), pan(3)[:1].repeat(len(pan(3)), axis=0), 8)
+    assert pdmd.compare("base", "student", flow="dis-2", out="out", quiet=True).passed
+
+    Path("student/notes.txt").write_text("no sample")
+    assert pdmd.compare("out/base", "out/student", quiet=True).passed
+    Path("student", name).parent.mkdir(exist_ok=True)
+    if keeps_old_files:
+        shutil.copy(name, Path("student", name))
+    else:
+        for file in Path("student").glob("*.mp4"):
+            file.unlink()
+        shutil.move(name, Path("student", name))  # it keeps its date, which is earlier than the result's
+    comparison = pdmd.compare("out/base", "out/student", quiet=True)
+    assert comparison.verdict == "undecided"
+    assert "its result is older than its samples" in comparison.summary[0]
+
+
 @pytest.mark.parametrize(
     ("frames", "reason"), [(0, "2 of the base's 8 clips cannot be read"), (1, "2 of 8 pairs of clips have no flow")]
 )

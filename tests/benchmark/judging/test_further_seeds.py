@@ -9,6 +9,7 @@ import pytest
 
 import pdmd
 from pdmd.benchmark.judging.comparison import Comparison
+from pdmd.benchmark.judging.counts.paired_counts import PairedCounts
 from pdmd.benchmark.suites import SEED_BLOCK
 from pdmd.media import write_png, write_video
 from tests.support.panning_clips import pan, picture
@@ -135,3 +136,44 @@ def test_a_whole_suite_is_not_judged_only_over_the_shared_seeds(kept: float, ver
     base = write(Path("base"), {"optical_flow_dis": flows[:, :2]})
     student = write(Path("student"), {"optical_flow_dis": flows[:, 2:] * [1, 1, kept, kept]})
     assert pdmd.compare(base, student, quiet=True).verdict == verdict
+
+
+@pytest.mark.parametrize(("speeds", "verdict"), [([3, 4, 3, 2], "passed"), ([3, 2, 2, 2], "undecided")])
+def test_the_last_stated_seed_is_not_taken_for_a_newer_model(speeds: list[int], verdict: str) -> None:
+    """The last seed may be slow by chance. The student has only lost motion if the others do not make up for it."""
+    write_seed("base", 0, lambda scene: pan(scene, speed=3))
+    for seed in range(4):
+        write_seed("student", seed, lambda scene, seed=seed: pan(scene + 100 * seed, speed=speeds[seed]))
+    assert compare().verdict == verdict
+
+
+@pytest.mark.parametrize(("base_seeds", "student_seeds"), [(1, 4), (2, 8), (4, 1), (3, 3)])
+def test_more_seeds_are_no_proof_of_more_artefacts(base_seeds: int, student_seeds: int) -> None:
+    """A model with more seeds has an artefact in more prompts, even if its share of such samples is the same."""
+    rng = np.random.default_rng(0)
+    prompts = [np.arange(40).repeat(seeds) for seeds in (base_seeds, student_seeds)]
+
+    def proven_share(base_rate: float, student_rate: float) -> float:
+        proven = []
+        for _ in range(300):
+            in_base, in_student = rng.random(len(prompts[0])) < base_rate, rng.random(len(prompts[1])) < student_rate
+            proven.append(PairedCounts(in_base, in_student, *prompts).p <= 0.05)
+        return float(np.mean(proven))
+
+    assert proven_share(0.15, 0.15) <= 0.05
+    assert proven_share(0.1, 0.5) > 0.95
+
+
+def test_both_models_are_compared_with_other_seeds_of_their_partners() -> None:
+    """Both models draw some scenes sharp and some soft. Only the student has seeds whose partner is another scene."""
+
+    def model(scene: int, seed: int) -> np.ndarray:
+        clip = large(scene + 100 * seed) // 64 * 64  # with hard edges
+        is_soft = (scene + min(seed, 1)) % 2
+        return np.stack([cv2.GaussianBlur(frame, (0, 0), 3) for frame in clip]) if is_soft else clip
+
+    for scene in range(24):
+        write_video(Path("base", f"scene{scene}_seed0.mp4"), model(scene, 0), 8)
+        for seed in range(3):
+            write_video(Path("student", f"scene{scene}_seed{seed}.mp4"), model(scene, seed) // 2 * 2, 8)
+    assert compare().passed

@@ -78,3 +78,16 @@ def test_grain_on_both_sides_is_not_taken_for_a_still_base(compare, count: int, 
     comparison = compare("base and student", count, speed)
     assert comparison.verdict == "undecided"
     assert f"grain hides the motion in {count} of 24 prompts" in comparison.summary[0]
+
+
+@pytest.mark.parametrize("blur", [0, 3])
+def test_a_student_without_the_grain_of_its_base_only_fails_if_it_is_blurred(tmp_path, blur: int) -> None:
+    for scene in range(12):
+        clean = wall(scene, 2)
+        if blur:
+            clean = np.stack([cv2.GaussianBlur(frame, (0, 0), blur) for frame in clean])
+        write_video(tmp_path / "base" / f"scene{scene}.mp4", wall(scene, 2, grain=20), 8)
+        write_video(tmp_path / "student" / f"scene{scene}.mp4", clean, 8)
+    comparison = pdmd.compare(tmp_path / "base", tmp_path / "student", flow="dis-2", out=tmp_path / "out", quiet=True)
+    failures = [line for line in comparison.summary[1:] if "FAILED" in line and "sliding still" not in line]
+    assert bool(failures) == bool(blur), failures

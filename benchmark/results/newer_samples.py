@@ -1,0 +1,39 @@
+"""Finds the samples that a stored result does not describe, because its folder has changed since it was measured.
+
+Files that were only deleted do not count, since a result may be archived without its samples.
+"""
+
+from contextlib import suppress
+
+from pdmd.errors import UserError
+from pdmd.media import path_inside
+
+from ..samples.folder import Folder
+from .saved import SavedResult
+from .schema import media_folder
+
+
+def newer_samples(saved: SavedResult) -> list[str]:
+    """Return the names of the files that have been overwritten, and of those that another tool has added."""
+    overwritten = []
+    for row in saved.items:
+        with suppress(UserError):  # a file outside the folder of the samples is never read
+            if saved.has_changed(row):
+                overwritten.append(row["file"])
+    return overwritten + _added_samples(saved)
+
+
+def _added_samples(saved: SavedResult) -> list[str]:
+    """Return the samples in another tool's folder that the result has neither measured nor left out."""
+    path = media_folder(saved.result, saved.path)
+    if not (path and path.is_dir()):
+        return []
+    folder = Folder(path, stored_samples=saved.samples)
+    files = set((folder.clips if saved.has_clips else folder.images).files)
+    measured = {sample.file for sample in saved.samples}
+    unknown = sorted(files - measured - saved.result.problems.keys())
+    if not measured <= files:  # they have taken the place of measured files
+        return unknown
+    # A result does not list every file that it left out, such as a second file of one prompt and seed.
+    measured_at = saved.path.stat().st_mtime
+    return [file for file in unknown if path_inside(path, file).stat().st_mtime > measured_at]
