@@ -25,7 +25,7 @@ from .judging.counts.missing_samples import check_missing
 from .judging.distributions import coverage_of, distance_to_base
 from .judging.evidence import Check, MeasuredGate, TooEarly, UnmeasuredGate, gate_check
 from .judging.first_baseline import gates_for_first_baseline, with_checks_against_first, without_first
-from .judging.further_seeds import objection_in, with_further_seeds
+from .judging.further_seeds import SIGN_OF_LOSS_LEVEL, objection_in, with_further_seeds
 from .judging.gate_files import Gates, default_gates, for_small_frames, gates_in
 from .judging.gate_fit import fitted_gates, gates_for, unjudged_gates
 from .judging.gates import decide, decide_speed
@@ -149,6 +149,7 @@ def _judge_by(aligned: Aligned, gates: Gates) -> Comparison:
     if round and round.is_early and comparison.passed:  # the other prompts may still show a fault
         comparison = replace(comparison, checks=(*comparison.checks, TOO_EARLY))
     if comparison.passed and not gates.allows(MISSING):
+        gates = replace(gates, level=SIGN_OF_LOSS_LEVEL)
         for results in with_further_seeds(aligned.results):
             if objection := objection_in(apply_rules(with_values(results), gates), results, gates):
                 return replace(comparison, checks=(*comparison.checks, objection))

@@ -23,6 +23,8 @@ from .comparison import Comparison
 from .evidence import Check, NotJudged
 from .gate_files import Gates
 
+#: The confidence at which the further seeds count as showing more artefacts. It is low, since that fails no student.
+SIGN_OF_LOSS_LEVEL = 0.7
 #: Encoding a sample twice changes no cell of its signature by more than this many grey levels.
 MAX_COPY_DIFFERENCE = 5
 

@@ -4,6 +4,7 @@ Files that were only deleted do not count, since a result may be archived withou
 """
 
 from contextlib import suppress
+from pathlib import Path
 
 from pdmd.errors import UserError
 from pdmd.media import path_inside
@@ -35,5 +36,11 @@ def _added_samples(saved: SavedResult) -> list[str]:
     if not measured <= files:  # they have taken the place of measured files
         return unknown
     # A result does not list every file that it left out, such as a second file of one prompt and seed.
-    measured_at = saved.path.stat().st_mtime
-    return [file for file in unknown if path_inside(path, file).stat().st_mtime > measured_at]
+    measured_at = _last_change(saved.path)
+    return [file for file in unknown if _last_change(path_inside(path, file)) > measured_at]
+
+
+def _last_change(path: Path) -> float:
+    """Return when a file was last written or moved. Moving it only changes st_ctime."""
+    status = path.stat()
+    return max(status.st_mtime, status.st_ctime)

@@ -232,12 +232,10 @@ def test_a_result_does_not_pass_once_its_folder_has_new_samples(tmp_path, monkey
     Path("student/notes.txt").write_text("no sample")
     assert pdmd.compare("out/base", "out/student", quiet=True).passed
     Path("student", name).parent.mkdir(exist_ok=True)
-    if keeps_old_files:
-        shutil.copy(name, Path("student", name))
-    else:
+    if not keeps_old_files:
         for file in Path("student").glob("*.mp4"):
             file.unlink()
-        shutil.move(name, Path("student", name))  # it keeps its date, which is earlier than the result's
+    shutil.move(name, Path("student", name))  # it keeps its date, which is earlier than the result's
     comparison = pdmd.compare("out/base", "out/student", quiet=True)
     assert comparison.verdict == "undecided"
     assert "its result is older than its samples" in comparison.summary[0]

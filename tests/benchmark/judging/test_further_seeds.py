@@ -177,3 +177,12 @@ def test_both_models_are_compared_with_other_seeds_of_their_partners() -> None:
         for seed in range(3):
             write_video(Path("student", f"scene{scene}_seed{seed}.mp4"), model(scene, seed) // 2 * 2, 8)
     assert compare().passed
+
+
+@pytest.mark.parametrize(("count", "verdict"), [(1, "passed"), (4, "undecided")])
+def test_a_few_black_clips_among_the_further_seeds_need_no_proof(count: int, verdict: str) -> None:
+    for scene in range(28):
+        write_video(Path("base", f"scene{scene}_seed0.mp4"), pan(scene), 8)
+        write_video(Path("student", f"scene{scene}_seed0.mp4"), pan(scene) // 2 * 2, 8)
+        write_video(Path("student", f"scene{scene}_seed1.mp4"), pan(scene + 100) * (scene >= count), 8)
+    assert compare().verdict == verdict
