@@ -3,6 +3,7 @@
 Files that were only deleted do not count, since a result may be archived without its samples.
 """
 
+import os
 from contextlib import suppress
 from pathlib import Path
 
@@ -21,7 +22,7 @@ def newer_samples(saved: SavedResult) -> list[str]:
         with suppress(UserError):  # a file outside the folder of the samples is never read
             if saved.has_changed(row):
                 overwritten.append(row["file"])
-    return overwritten + _added_samples(saved)
+    return overwritten + _added_samples(saved.stored or saved)
 
 
 def _added_samples(saved: SavedResult) -> list[str]:
@@ -33,8 +34,9 @@ def _added_samples(saved: SavedResult) -> list[str]:
     files = set((folder.clips if saved.has_clips else folder.images).files)
     measured = {sample.file for sample in saved.samples}
     unknown = sorted(files - measured - saved.result.problems.keys())
-    if not measured <= files:  # they have taken the place of measured files
-        return unknown
+    once_read = {row["file"] for row in saved.items if row.get("sha256")}  # a manifest may also list missing files
+    if not all(os.path.exists(path / file) for file in once_read - files):
+        return unknown  # they have taken the place of files that are gone
     # A result does not list every file that it left out, such as a second file of one prompt and seed.
     measured_at = _last_change(saved.path)
     return [file for file in unknown if _last_change(path_inside(path, file)) > measured_at]

@@ -88,12 +88,13 @@ class PairedCounts:
         It is a half if both have equally many seeds. But an artefact in one of five samples is the student's with
         probability 0.8, if four of the five are the student's.
         """
-        base_seeds, student_seeds = np.bincount(self.base_prompt_indices), np.bincount(self.student_prompt_indices)
-        differing = np.flatnonzero(self._rise_by_prompt)
-        if not differing.size or np.array_equal(base_seeds, student_seeds):
+        base_seeds = np.bincount(self.base_prompt_indices).tolist()
+        student_seeds = np.bincount(self.student_prompt_indices).tolist()
+        differing = np.flatnonzero(self._rise_by_prompt).tolist()
+        if not differing or base_seeds == student_seeds:
             return 0.5
         affected_prompts = np.r_[self.base_prompt_indices[self.base], self.student_prompt_indices[self.student]]
-        affected = np.bincount(affected_prompts)  # by prompt, the samples of either model that have the artefact
+        affected = np.bincount(affected_prompts).tolist()  # by prompt, both models' samples that have the artefact
         return float(np.mean([_chance_of_rise(affected[i], base_seeds[i], student_seeds[i]) for i in differing]))
 
     def _count_as_evidence(self, prompt_mask: np.ndarray) -> int:
