@@ -121,7 +121,10 @@ def test_several_tasks_of_srun_are_sent_to_torchrun(refused, monkeypatch):
 def test_a_run_saves_when_its_terminal_is_closed(tmp_path):
     """A real terminal: once it is closed, writing to it fails."""
     terminal, device = os.openpty()
-    take_terminal = "import fcntl, termios; fcntl.ioctl(0, termios.TIOCSCTTY); from pdmd.__main__ import main; main()"
+    take_terminal = (
+        "import signal; signal.signal(signal.SIGHUP, signal.SIG_DFL);"  # it is ignored if the tests run under nohup
+        "import fcntl, termios; fcntl.ioctl(0, termios.TIOCSCTTY); from pdmd.__main__ import main; main()"
+    )
     command = [sys.executable, "-c", take_terminal, *MIXTURE, "--set=generator_steps=99999", "--set=probe_every=0"]
     run = subprocess.Popen(
         [*command, "--out", "run"], cwd=tmp_path, stdin=device, stdout=device, stderr=device, start_new_session=True
