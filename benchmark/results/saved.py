@@ -22,11 +22,11 @@ from typing import Any
 
 from pdmd.domains import domain_of
 from pdmd.errors import UserError
-from pdmd.io.checksums import digest, json_sha256
+from pdmd.io.checksums import digest, json_sha256, listing_sha256
 from pdmd.io.csv_file import read_csv
 from pdmd.io.files import parse_json, refuse_pointers
 from pdmd.io.outputs import is_set_aside
-from pdmd.media import path_inside
+from pdmd.media import frame_files, path_inside
 
 from ..metric_record import MetricRecord
 from ..metrics.common.arithmetic import mean
@@ -201,7 +201,12 @@ class SavedResult:
         if not row.get("sha256"):
             return False
         path = path_inside(self.home, row["file"])
-        return path.exists() and digest(path) != row["sha256"]
+        if not path.exists() or digest(path) == row["sha256"]:
+            return False
+        if not path.is_dir():
+            return True
+        # A folder of frames may only have gained a file that is no frame, such as prompt.txt or .DS_Store.
+        return listing_sha256(path, sorted(frame.name for frame in frame_files(path))) != row["sha256"]
 
     @property
     def inapplicable_artefacts(self) -> tuple[str, ...]:

@@ -29,10 +29,14 @@ def sha256(path: Path) -> str:
     """Return the sha256 of a file's bytes, in hexadecimal. For a folder, return the sha256 of the listing of its files'
     checksums, without its subfolders."""
     if path.is_dir():
-        names = sorted(file.name for file in path.iterdir() if file.is_file())
-        return hashlib.sha256(sums(path, names).encode()).hexdigest()
+        return listing_sha256(path, sorted(file.name for file in path.iterdir() if file.is_file()))
     with path.open("rb") as f:
         return hashlib.file_digest(f, "sha256").hexdigest()
+
+
+def listing_sha256(folder: Path, names: Iterable[str]) -> str:
+    """Return the sha256 that a folder would have with only these files."""
+    return hashlib.sha256(sums(folder, names).encode()).hexdigest()
 
 
 def sums(folder: Path, names: Iterable[str]) -> str:

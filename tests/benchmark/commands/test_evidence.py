@@ -16,7 +16,7 @@ from pdmd.benchmark.generating import reuse, writer
 from pdmd.benchmark.render.formats.markdown_text import escape
 from pdmd.benchmark.results.saved import read_saved
 from pdmd.errors import Stopped, UserError
-from pdmd.media import write_video
+from pdmd.media import write_png, write_video
 from tests.support.ci_project import BUILT_IN, FUNCTION, KILLED, Checkout, Job, import_what_jobs_need, run
 from tests.support.moving_squares import NAMES, clips
 from tests.support.panning_clips import pan
@@ -219,6 +219,21 @@ def test_a_result_does_not_pass_once_its_samples_are_replaced(tmp_path, monkeypa
 
     shutil.rmtree("student")  # a result may be archived without its samples
     assert pdmd.compare("out/base", "out/student", quiet=True).passed
+
+
+@pytest.mark.parametrize("other_file", ["prompt.txt", ".DS_Store"])
+def test_only_its_frames_change_a_folder_of_frames(tmp_path, monkeypatch, other_file: str) -> None:
+    monkeypatch.chdir(tmp_path)
+    for side in "base", "student":
+        for scene in range(8):
+            for number, frame in enumerate(pan(scene)):
+                write_png(Path(side, f"scene{scene}", f"frame{number}.png"), frame)
+    assert pdmd.compare("base", "student", flow="dis-2", out="out", quiet=True).passed
+
+    Path("student/scene3", other_file).write_text("a pan")
+    assert pdmd.compare("out/base", "out/student", quiet=True).passed
+    write_png(Path("student/scene3/frame4.png"), pan(3)[0])
+    assert pdmd.compare("out/base", "out/student", quiet=True).verdict == "undecided"
 
 
 @pytest.mark.parametrize("name", ["scene3_00002.mp4", "second job/scene3.mp4", "scene3_new.mov"])
