@@ -16,7 +16,7 @@ from .schema import media_folder
 
 
 def newer_samples(saved: SavedResult) -> list[str]:
-    """Return the names of the files that have been overwritten, and of those that another tool has added."""
+    """Return the names of the samples that were overwritten or added after the result was measured."""
     overwritten = []
     for row in saved.items:
         with suppress(UserError):  # a file outside the folder of the samples is never read

@@ -205,7 +205,7 @@ class SavedResult:
             return False
         if not path.is_dir():
             return True
-        # A folder of frames may only have gained a file that is no frame, such as prompt.txt or .DS_Store.
+        # Adding prompt.txt or .DS_Store changes the checksum of a folder, but not its frames.
         return listing_sha256(path, sorted(frame.name for frame in frame_files(path))) != row["sha256"]
 
     @property
