@@ -2,7 +2,7 @@
 
 import re
 
-__version__ = "0.19.0"
+__version__ = "0.20.0.dev0"
 
 
 def is_newer(version: str) -> bool:
