@@ -11,6 +11,7 @@ import cv2
 import numpy as np
 
 from ..metrics.common.arithmetic import percentiles, squared_difference
+from ..metrics.common.bars import between_bars
 
 CROP = 320  # pixels: the largest side of the middle of a frame, where texture is measured
 VIEWED_SIDE = 256  # pixels: a large frame's texture is measured again with about this short side, where blur shows
@@ -21,7 +22,6 @@ EPSILON = 1e-3  # squared grey levels: keeps logarithms finite
 #: Keeps noise and removes slopes (Immerkaer 1996).
 NOISE_KERNEL = np.array([[1, -2, 1], [-2, 4, -2], [1, -2, 1]], np.float32) / 6
 EDGE_PERCENTILE = 95  # percentile of the slopes above which they are edges
-BAR_LEVEL = 20  # grey levels: a black bar is not lighter
 TONE_SAMPLES = 64  # tone is measured on a subsampled frame, with about this many pixels along the short side
 LUMA = np.array([0.299, 0.587, 0.114], np.float32)  # Rec. 601
 CLIPPED_LOW, CLIPPED_HIGH = 2, 253  # grey levels at which a channel counts as clipped
@@ -72,21 +72,6 @@ def reduced(picture: np.ndarray, side: int) -> np.ndarray:
     factor = max(1, round(min(picture.shape[:2]) / side))
     rows, columns = (length // factor for length in picture.shape[:2])
     return cv2.resize(picture[: rows * factor, : columns * factor], (columns, rows), interpolation=cv2.INTER_AREA)
-
-
-def between_bars(frame: np.ndarray) -> tuple[slice, slice]:
-    """Return the slices of rows and columns that cut off a frame's black bars.
-
-    If no more than half of the frame would remain, the slices keep the whole frame.
-    """
-    stride = max(1, min(frame.shape[:2]) // TONE_SAMPLES)
-    lit_rows = np.flatnonzero(frame[:, ::stride].reshape(len(frame), -1).max(axis=1) > BAR_LEVEL)
-    lit_columns = np.flatnonzero(frame[::stride].max(axis=0).max(axis=1) > BAR_LEVEL)
-    if len(lit_rows) and len(lit_columns):
-        inner = slice(lit_rows[0], lit_rows[-1] + 1), slice(lit_columns[0], lit_columns[-1] + 1)
-        if 2 * frame[inner].size > frame.size:
-            return inner
-    return slice(None), slice(None)
 
 
 def texture(grey: np.ndarray) -> dict[str, float]:

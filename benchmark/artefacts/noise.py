@@ -12,7 +12,8 @@ from typing import Any
 
 import numpy as np
 
-from .frame_statistics import between_bars, structure
+from ..metrics.common.bars import between_bars
+from .frame_statistics import structure
 
 GAUSSIAN_STEP_RATIO = 1.25  # the `step_ratio` of Gaussian noise
 MAX_NOISE_STEP_RATIO = 1.55  # decoded latents reach 1.41

@@ -4,7 +4,6 @@ A prompt is sampled with several seeds, and DINOv3 (features/dino.py) embeds eac
 cosine over all pairs of those embeddings. Lower is more diverse.
 """
 
-from .common.arithmetic import pair_mean
 from .common.inputs import SeedsView
 from .common.similarity import cosines
 from .common.spec import ALIKE, MetricSpec, bounded
@@ -12,7 +11,7 @@ from .common.spec import ALIKE, MetricSpec, bounded
 
 def dinov3_similarity(samples: SeedsView) -> float:
     embeddings = samples.network.embed(samples.images)
-    similarity = pair_mean(cosines(embeddings))
+    similarity = samples.mean_over_pairs(cosines(embeddings))
     samples.dinov3_embeddings.extend(embeddings)  # `dinov3_likeness` compares them with those of another result
     return similarity
 

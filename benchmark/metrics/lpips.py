@@ -6,13 +6,12 @@ images, at their own size. Higher is more diverse.
 
 import math
 
-from .common.arithmetic import pair_mean
 from .common.inputs import SeedsView
 from .common.spec import ALIKE, MetricSpec, bounded
 
 
 def lpips(samples: SeedsView) -> float:
-    return pair_mean(samples.network.distances(samples.images))
+    return samples.mean_over_pairs(samples.network.distances(samples.images))
 
 
 SPEC = MetricSpec(

@@ -19,7 +19,7 @@ from typing import Any
 import cv2
 import numpy as np
 
-from ..artefacts.frame_statistics import between_bars
+from ..metrics.common.bars import between_bars
 from ..features.dis import halved
 from ..features.estimators import MIN_SIDE, FlowEstimator, pixel_grid, warp
 from ..metric_record import GUARD_KEY

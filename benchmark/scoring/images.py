@@ -26,7 +26,7 @@ from pdmd.media import Clip
 from ..artefacts.clip_statistics import image_statistics, thumbnails
 from ..artefacts.signature import key_frame_indices
 from ..metrics.common.arithmetic import mean
-from ..metrics.common.inputs import SampleView, SeedsView
+from ..metrics.common.inputs import PAIRS, SampleView, SeedsView
 from ..metrics.table import BUILT_IN
 from ..results.embeddings import DINOV3
 from ..samples.black import skipped_as_black
@@ -79,6 +79,7 @@ def score_images(
             readings = [item.facts for item in items]
             seeds = SeedsView(prompt.prompt, np.stack(pixels), metric.estimator, folder.reader, readings)
             record(prompt, metric.name, partial(value_of_seeds, metric, seeds, items))
+            store_pair_values(prompt.items, items, seeds.pair_values, metric.name)
         elif not metric.spec.of_folder:  # a metric of single images, whose mean is the prompt's value
             record(prompt, metric.name, partial(seed_mean, items, metric.name))
     return prompt
@@ -140,6 +141,20 @@ def value_of_seeds(metric: ActiveMetric, seeds: SeedsView, items: Sequence[Item]
     for item, embedding in zip(items, seeds.dinov3_embeddings, strict=False):  # a comparison needs them
         item.vectors[DINOV3] = embedding
     return value
+
+
+def store_pair_values(items: Sequence[Item], counted: Sequence[Item], matrix: Sequence[np.ndarray], name: str) -> None:
+    """Give each of a prompt's `items` its value of a metric with each item before it, as a fact.
+
+    `matrix` has a row and a column for each of the `counted` items. It is empty if the metric is no mean over pairs.
+    """
+    if not matrix:
+        return
+    is_counted = [any(item is other for other in counted) for item in items]
+    by_pair = np.full((len(items), len(items)), np.nan)
+    by_pair[np.ix_(is_counted, is_counted)] = matrix
+    for index, item in enumerate(items):
+        item.facts[name + PAIRS] = " ".join(f"{value:.6g}" for value in by_pair[index, :index])
 
 
 def why_incomplete(items: Sequence[Item], seeds: int) -> str | None:

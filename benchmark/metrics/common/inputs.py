@@ -22,11 +22,16 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 import numpy as np
 
+from .arithmetic import pair_mean
+
 if TYPE_CHECKING:
     from pathlib import Path
 
     from pdmd.domains.open import Reader, WorldReading
     from pdmd.media import Frames
+
+#: After a metric's name: the column of items.csv that has a sample's value with each earlier sample of its prompt.
+PAIRS = "_pairs"
 
 
 @dataclass(frozen=True)
@@ -74,6 +79,7 @@ class SeedsView:
     readings           for each sample, the value that the reader sees for each factor, such as the colour. A value is
                        None if the reader cannot tell it
     dinov3_embeddings  an output: the metric `dinov3_similarity` appends each image's embedding, which the result stores
+    pair_values        an output: a metric that is a mean over pairs appends the rows of its matrix (seeds, seeds)
     """
 
     prompt: str
@@ -82,6 +88,13 @@ class SeedsView:
     reader: Reader | None = None
     readings: Sequence[Mapping[str, str | None]] = ()
     dinov3_embeddings: list[np.ndarray] = field(default_factory=list)
+    pair_values: list[np.ndarray] = field(default_factory=list)
+
+    def mean_over_pairs(self, matrix: np.ndarray) -> float:
+        """Return the mean over all pairs of a symmetric matrix (seeds, seeds). The result keeps each pair's value, so
+        that a comparison can leave a sample out."""
+        self.pair_values.extend(matrix)
+        return pair_mean(matrix)
 
 
 @dataclass(frozen=True)

@@ -3,7 +3,7 @@
 It differs so much between scenes that it only means something when a student is compared with its base model.
 
 Take the mean squared difference between grey pixels that are 2 apart, and subtract that of pixels that are 1 apart.
-This growth is a frame's value.
+This growth is a frame's value. Black bars are cut off first, since their edges are equally sharp in any picture.
 
 Grain adds the same at both distances, so it neither hides blur nor counts as detail. Lower contrast does lower the
 value, which is how fog shows in small or enlarged images.
@@ -15,6 +15,7 @@ import cv2
 import numpy as np
 
 from ..common.arithmetic import squared_difference
+from ..common.bars import between_bars
 from ..common.inputs import SampleView
 from ..common.spec import UNFINISHED, MetricSpec, bounded
 
@@ -24,6 +25,8 @@ MIN_SHARPNESS = 0.25
 NOISE_SHARE = 0.1
 #: Frames with no pixel above this level are skipped, because a fade from black would hide the other frames' blur.
 BLACK = 8
+#: The column of items.csv that marks the samples from which bars were cut off.
+HAS_BARS = "black_bars"
 
 
 def frame_sharpness(frame: np.ndarray) -> float:
@@ -40,7 +43,14 @@ def sharpness(sample: SampleView) -> float:
 
     SPEC asks for the key frames, so the sample has only its first, middle and last frame.
     """
-    return min((frame_sharpness(frame) for frame in sample.frames if frame.max() > BLACK), default=MIN_SHARPNESS)
+    values = []
+    for frame in sample.frames:
+        if frame.max() > BLACK:
+            picture = frame[between_bars(frame)]
+            values.append(frame_sharpness(picture))
+            if picture.shape != frame.shape:
+                sample.facts[HAS_BARS] = 1
+    return min(values, default=MIN_SHARPNESS)
 
 
 SPEC = MetricSpec(
@@ -53,6 +63,7 @@ SPEC = MetricSpec(
     when_low="frames are blurred, foggy or low in contrast",
     of_sample=sharpness,
     key_frames=True,
+    version=2,
     diagnosis=UNFINISHED,
     # A model that is clearly more than 3.5 times as sharp as its base may owe that to artefacts, so the comparison is
     # undecided. Models without such faults reach a factor of 3.2 in reports/real.

@@ -4,14 +4,13 @@ It is the mean cosine of their embeddings over all pairs, and lower is more dive
 similarity, with the world's small encoder in place of DINOv3.
 """
 
-from ..common.arithmetic import pair_mean
 from ..common.inputs import SeedsView
 from ..common.similarity import cosines
 from ..common.spec import MetricSpec, bounded
 
 
 def sprites_similarity(samples: SeedsView) -> float:
-    return pair_mean(cosines(samples.network.embed(samples.images)))
+    return samples.mean_over_pairs(cosines(samples.network.embed(samples.images)))
 
 
 SPEC = MetricSpec(
