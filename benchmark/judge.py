@@ -1,43 +1,49 @@
 """Step 5 of a benchmark, judge: a student's result and its base's result become a verdict.
 
-`judge` is the entry point, and `apply_rules` lists everything that is checked. Each rule gives a check with the status
+`judge` is the entry point, and the table RULES lists everything that is checked. A rule gives checks with the status
 "passed", "undecided" or "failed", and the worst status is the verdict. judging/ has the rules, and its README.md
 defines their terms.
 """
 
 import shlex
-from collections.abc import Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from pdmd.errors import UserError, warn_once
 
 from .artefacts.faults import MISSING
+from .judging.align.aligned_results import AlignedResults
+from .judging.align.ledger import Ledger
 from .judging.align.measure_again import NO_OPTIONS, NetworkOptions
 from .judging.align.values import Aligned, align_saved, with_first_baseline, with_values
 from .judging.camera import camera_change, without_blame_for_camera
 from .judging.caveats import caveats_of, turned_off_gates
+from .judging.changed_results import check_seals
 from .judging.changes import changes_of
-from .judging.checks import FAILED, UNDECIDED, Caveat, is_worse
+from .judging.checks import FAILED, UNDECIDED, Caveat, CheckedResult, is_worse
 from .judging.comparison import SCHEMA_VERSION, Comparison, origin_of
 from .judging.counts.artefact_counts import check_artefacts
+from .judging.counts.damage import DamageFindings
 from .judging.counts.damaged_pairs import check_damage, with_repeats_marked
-from .judging.counts.missing_samples import check_missing
 from .judging.distributions import coverage_of, distance_to_base
 from .judging.evidence import Check, MeasuredGate, TooEarly, UnmeasuredGate, gate_check
-from .judging.first_baseline import gates_for_first_baseline, with_checks_against_first, without_first
+from .judging.first_baseline import checks_against_first, gates_for_first_baseline, with_first
 from .judging.further_seeds import SIGN_OF_LOSS_LEVEL, objection_in, with_further_seeds
 from .judging.gate_files import Gates, default_gates, for_small_frames, gates_in
 from .judging.gate_fit import fitted_gates, gates_for, unjudged_gates
 from .judging.gates import decide, decide_speed
 from .judging.inflated_values import mark_inflated
-from .judging.not_judged import check_lost_parts, check_not_judged
+from .judging.lacking_networks import check_networks
+from .judging.not_judged import check_main_metric, check_seeds, check_stale, check_versions
 from .judging.subject_doubt import caveats_on_subjects, doubt_about_subjects
+from .judging.thumbnails import check_thumbnails
 from .judging.tone import tone_of
+from .judging.unjudged_samples import caveats_on_ledger, check_ledger, ledger_for_gates
 from .judging.votes import Ballots, count_votes
 from .results.judging import recorded_gates
 from .results.saved import SavedResult
 from .samples.rounds import Round
-from .samples.speed import speedup
+from .samples.speed import Speedup, speedup
 
 TOO_EARLY = Check("prompts", UNDECIDED, "no model passes before every prompt has a sample", evidence=TooEarly())
 NO_GATES = Gates("none", ())
@@ -82,29 +88,103 @@ def judge_strictly(aligned: Aligned, gates: Gates | None = None, ballots: Ballot
     return by_default.with_caveats(Caveat("its benchmark had other gates", remedy))
 
 
-def apply_rules(aligned: Aligned, gates: Gates) -> Comparison:
-    """Apply all rules, and return the comparison with their checks. The worst check is the comparison's `verdict`."""
+@dataclass(frozen=True)
+class Case:
+    """What the rules look at.
+
+    outcomes  what the gates on the metrics have decided
+    inflated  the checks on gains that are too large to be believed
+    first     the comparison with the first baseline, or why there is none; None if no first baseline is kept
+    checks    those of the rules before
+    """
+
+    results: AlignedResults
+    gates: Gates
+    outcomes: Sequence[MeasuredGate | UnmeasuredGate]
+    speedup: Speedup | None
+    ledger: Ledger
+    damage: DamageFindings
+    inflated: Sequence[Check]
+    first: Comparison | str | None
+    checks: Sequence[Check] = ()
+
+    @property
+    def has_passed(self) -> bool:
+        """Whether the student has passed all rules so far."""
+        return CheckedResult(checks=self.checks).passed
+
+    def unless_allowed(self, counts: Iterable[Check]) -> list[Check]:
+        """Return the checks of counts. The gates file can allow any count, which then passes."""
+        return [check.allowed() if self.gates.allows(check.name) else check for check in counts]
+
+
+def _check_first_baseline(case: Case) -> list[Check]:
+    # A student with the current baseline's very files needs no more prompts: those files were judged with all of them.
+    awaits_more_prompts = not (case.gates.is_last or case.results.same_files)
+    return checks_against_first(case.first, case.checks, awaits_more_prompts)
+
+
+def _check_all_prompts(case: Case) -> list[Check]:
+    return [TOO_EARLY] if case.gates.is_early and case.has_passed else []  # the other prompts may still show a fault
+
+
+def _check_further_seeds(case: Case) -> list[Check]:
+    if not case.has_passed or case.gates.allows(MISSING):
+        return []
+    gates = replace(case.gates, level=SIGN_OF_LOSS_LEVEL, alpha_share=1.0)
+    for results in with_further_seeds(case.results):
+        if objection := objection_in(apply_rules(with_values(results), gates, RULES_OF_A_PAIR), results, gates):
+            return [objection]
+    return []
+
+
+Rules = Mapping[str, Callable[[Case], Iterable[Check]]]
+#: These rules hold for any two results, and so are applied again for the first baseline and for further seeds.
+RULES_OF_A_PAIR: Rules = {
+    "no metric has lost more than its margin": lambda it: map(gate_check, it.outcomes),
+    "the student is fast enough": lambda it: map(gate_check, decide_speed(it.gates, it.speedup)),
+    "nearly all samples were judged": lambda it: check_ledger(it.ledger, it.results, it.gates),
+    "no artefact has become more frequent": lambda it: it.unless_allowed(check_artefacts(it.results, it.gates)),
+    "the samples are no damaged copies of their references": lambda it: it.unless_allowed(it.damage.checks),
+    "no gain is too large to be believed": lambda it: it.unless_allowed(it.inflated),
+    "both results are whole and current": lambda it: check_seals(it.results, it.gates),
+}
+#: Everything that a pass needs, in the order in which it is checked and reported.
+RULES: Rules = {
+    **RULES_OF_A_PAIR,
+    "small losses have not added up since the first baseline": _check_first_baseline,
+    "no later benchmark has failed to replace a result": lambda it: check_stale(it.results),
+    "each network was at hand, or is waived": lambda it: check_networks(it.results, it.gates),
+    "both results have the same version of each measurement": lambda it: check_versions(it.results, it.gates),
+    "diversity has several seeds, if it was asked for": lambda it: check_seeds(it.results, it.gates, it.outcomes),
+    "the suite's main metric was judged": lambda it: check_main_metric(it.results, it.gates, it.outcomes),
+    "more than thumbnails have judged the diversity": lambda it: check_thumbnails(it.results, it.gates, it.outcomes),
+    "every prompt has had its round": _check_all_prompts,
+    "the seeds that only the student has show no loss": _check_further_seeds,
+}
+
+
+def apply_rules(aligned: Aligned, gates: Gates, rules: Rules, first: Comparison | str | None = None) -> Comparison:
+    """Apply the `rules`, and return the comparison with their checks. The worst check is the comparison's `verdict`."""
     results = aligned.results
-    gates = fitted_gates(gates, aligned)
-    damage = check_damage(results, gates)  # looks for damage in each sample, against the base's sample for its prompt
+    fitted = fitted_gates(gates, aligned)
+    damage = check_damage(results, fitted)  # looks for damage in each sample, against the base's sample for its prompt
     camera = camera_change(aligned, gates.level)
     subject_doubt = doubt_about_subjects(aligned, camera, gates.level)
 
-    # The gates on the metrics and on speed.
+    # The gates on the metrics.
     by_metric = {values.metric: values for values in aligned.values}
-    gates_for_size = for_small_frames(gates) if results.has_small_frames else gates
-    outcomes = decide(gates_for_size, by_metric, unjudged_gates(gates, aligned))
+    gates_for_size = for_small_frames(fitted) if results.has_small_frames else fitted
+    outcomes = decide(gates_for_size, by_metric, unjudged_gates(fitted, aligned))
     outcomes = tuple(_judged_both_ways(outcome, gates_for_size, aligned) for outcome in outcomes)
     outcomes = without_blame_for_camera(outcomes, camera)
     changes, inflated = mark_inflated(changes_of(aligned, outcomes, gates.level), results)
-    timing = speedup(results.base.result.speed, results.student.result.speed)
-    checks = [gate_check(outcome) for outcome in outcomes]
-    checks += map(gate_check, decide_speed(gates, timing))
 
-    # The counts, such as those of missing and damaged samples. The gates file can allow any count, which then passes.
-    for check in *check_missing(results), *check_artefacts(results, gates), *damage.checks, *inflated:
-        checks.append(check.allowed() if gates.allows(check.name) else check)
-    checks += check_lost_parts(results, gates)
+    timing = speedup(results.base.result.speed, results.student.result.speed)
+    case = Case(results, gates, outcomes, timing, ledger_for_gates(aligned, outcomes), damage, inflated, first)
+    for rule in rules.values():
+        case = replace(case, checks=[*case.checks, *rule(case)])
+
     comparison = Comparison(
         schema_version=SCHEMA_VERSION,
         suite=results.base.result.suite,
@@ -113,11 +193,12 @@ def apply_rules(aligned: Aligned, gates: Gates) -> Comparison:
         gates=gates.source,
         level=gates.level,
         changes=changes,
-        checks=tuple(with_repeats_marked(checks, damage.main_cause)),
+        checks=tuple(with_repeats_marked(case.checks, damage.main_cause)),
         notes=(*aligned.notes, *damage.notes, *aligned.background),
         background=tuple(aligned.background),
         same_files=results.same_files,
         results=results,
+        ledger=case.ledger,
         coverage=coverage_of(results),
         speedup=timing,
         distance=distance_to_base(results),
@@ -127,49 +208,31 @@ def apply_rules(aligned: Aligned, gates: Gates) -> Comparison:
         camera=camera,
         subject_doubt=subject_doubt,
     )
-    caveats = *caveats_of(aligned, gates, outcomes), *damage.caveats, *caveats_on_subjects(subject_doubt, outcomes)
-    return comparison.with_caveats(*caveats)
+    caveats = [*caveats_on_ledger(case.ledger, results), *caveats_of(aligned, fitted, outcomes), *damage.caveats]
+    return comparison.with_caveats(*caveats, *caveats_on_subjects(subject_doubt, outcomes))
 
 
 def _judge_by(aligned: Aligned, gates: Gates) -> Comparison:
-    """Apply the rules. A student that is judged in rounds, or against two baselines, gets only a part of the rate of
+    """Apply all rules. A student that is judged in rounds, or against two baselines, gets only a part of the rate of
     false alarms each time, so that all its comparisons together keep the gates' confidence `level`."""
     overall_level = gates.level  # the confidence of all rounds together
-    round = aligned.results.student.result.round
-    if round:
+    if round := aligned.results.student.result.round:
         gates = for_round(gates, round)
-    if aligned.first is None:  # no first baseline is kept
-        comparison = apply_rules(aligned, gates)
-    else:
-        comparison = _against_both_baselines(aligned, aligned.first, gates)
-    if round:  # report the confidence that the user asked for, and not the round's stricter one
-        comparison = replace(comparison, level=overall_level)
-    gaps = check_not_judged(aligned, gates, comparison.outcomes)
-    comparison = replace(comparison, checks=(*comparison.checks, *gaps))
-    if round and round.is_early and comparison.passed:  # the other prompts may still show a fault
-        comparison = replace(comparison, checks=(*comparison.checks, TOO_EARLY))
-    if comparison.passed and not gates.allows(MISSING):
-        gates = replace(gates, level=SIGN_OF_LOSS_LEVEL)
-        for results in with_further_seeds(aligned.results):
-            if objection := objection_in(apply_rules(with_values(results), gates), results, gates):
-                return replace(comparison, checks=(*comparison.checks, objection))
-    return comparison
+    if aligned.first is not None:
+        gates = replace(gates, alpha_share=0.5)
+    first = _against_first(aligned.first, gates) if isinstance(aligned.first, Aligned) else aligned.first
+    comparison = apply_rules(aligned, gates, RULES, first)
+    if isinstance(first, Comparison) and any(check.since_first for check in comparison.checks):
+        comparison = with_first(comparison, first)
+    return replace(comparison, level=overall_level)  # the confidence that the user asked for, and not the round's
 
 
-def _against_both_baselines(aligned: Aligned, first: Aligned | str, gates: Gates) -> Comparison:
-    """Apply the rules against the current baseline and the first one. `first` is a reason if that cannot be done."""
-    gates = replace(gates, alpha_share=0.5)
-    comparison = apply_rules(aligned, gates)
-    if isinstance(first, str):
-        return without_first(comparison, first)
+def _against_first(first: Aligned, gates: Gates) -> Comparison | str:
+    """Return the comparison with the first baseline, or the reason why there is none."""
     try:
-        against_first = apply_rules(first, gates_for_first_baseline(gates, first.results))
+        return apply_rules(first, gates_for_first_baseline(gates, first.results), RULES_OF_A_PAIR)
     except UserError as error:
-        return without_first(comparison, str(error))
-    lost_in_first = [check for check in against_first.lost_parts if check not in comparison.checks]
-    if lost_in_first:
-        return without_first(comparison, lost_in_first[0].text)
-    return with_checks_against_first(comparison, against_first, gates.is_last)
+        return str(error)
 
 
 def for_round(gates: Gates, round: Round) -> Gates:

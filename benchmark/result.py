@@ -9,7 +9,7 @@ results/schema.py has the schema, and `load(path)` reads it. A comparison (judge
 result can be kept as a baseline without its samples.
 """
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any
@@ -24,6 +24,7 @@ from .results.judging import USER_METRICS
 from .results.reports import delete_reports
 from .results.schema import LEFT_OUT, RECORDS, SCHEMA_VERSION, STATISTICS, Result, save
 from .results.schema import load as load  # the manual offers it here
+from .results.seal import checksums_in, samples_record, with_sealed_files
 from .results.stored_user_metrics import record_of
 from .samples.sample_folder import SampleFolder
 from .samples.speed import SPEED
@@ -34,11 +35,19 @@ from .scoring.items import Scored, embeddings_of, items_csv, prompts_csv
 from .scoring.scorer import ActiveMetric, Scorer
 
 
-def make_result(folder: SampleFolder, scorer: Scorer, scored: Scored, out: Path, base: Path | None = None) -> Result:
+def make_result(
+    folder: SampleFolder,
+    scorer: Scorer,
+    scored: Scored,
+    out: Path,
+    base: Path | None = None,
+    others: Collection[Path] = (),
+) -> Result:
     """Return the result of a scored folder of samples. The result will be saved in `out`.
 
-    `base` is the folder with the base's result, which must exist already, unless `base` is `out`. Raises UserError if
-    nothing could be measured; items.csv then has the reason for each file.
+    `base` is the folder with the base's result, which must exist already, unless `base` is `out`. `others` are the
+    benchmark's other folders of samples. Raises UserError if nothing could be measured; items.csv then has the reason
+    for each file.
     """
     check_anything_measured(folder, scorer, scored, out)
     note_failures(folder, scored)
@@ -54,6 +63,7 @@ def make_result(folder: SampleFolder, scorer: Scorer, scored: Scored, out: Path,
     if folder.lacking:  # a message about the prompts that have no sample
         left_out["prompts"] = folder.lacking
     origin = _provenance_of(folder, scorer, scored)
+    origin |= samples_record(folder, {item.file: item.sha256 for item in scored.items}, others)
     return Result(
         schema_version=SCHEMA_VERSION,
         suite=folder.suite,
@@ -97,8 +107,9 @@ def _records_of(scored: Scored, user_metrics: Mapping[str, ActiveMetric], waives
     return records
 
 
-def write_result(result: Result, scored: Scored, out: Path) -> None:
-    """Write a result's files into `out`. result.json comes last, so it marks a complete result."""
+def write_result(result: Result, scored: Scored, out: Path) -> Result:
+    """Write a result's files into `out`, and return the result with their checksums in its seal. result.json comes
+    last, so it marks a complete result."""
     write_text(out / "items.csv", items_csv(scored.items, result.metrics))
     if scored.prompts:
         has_prompt_values = {name for prompt in scored.prompts for name in prompt.values}
@@ -109,4 +120,6 @@ def write_result(result: Result, scored: Scored, out: Path) -> None:
     sample_signatures = {item.sha256: item.signature for item in scored.items if item.signature and item.sha256}
     signatures.save({**sample_signatures, **scored.input_signatures}, out / signatures.FILE)
     delete_reports(out)  # they describe an earlier result
+    result = with_sealed_files(result, checksums_in(out))
     save(result, out / "result.json")
+    return result

@@ -112,10 +112,10 @@ def make_results(request: Request, folders: Sequence[SampleFolder], gates: Gates
                         if request.shard.rank > 0:  # under torchrun, this process has measured its share by now
                             continue
                         scored = score(folder, scorer, progress)
-                        result = make_result(folder, scorer, scored, out, session.base_folder)
+                        result = make_result(folder, scorer, scored, out, session.base_folder, request.media)
                         if request.gates and gates:  # only `pdmd bench` has a file in its request
                             result = with_recorded_gates(result, gates.source, gates.content)
-                        write_result(result, scored, out)
+                        result = write_result(result, scored, out)
                         if request.reports and work.is_final(folder.name):
                             write_report(result, out)
                     session.results[folder.name] = result

@@ -77,7 +77,11 @@ def bench(**arguments: Any) -> None:
     torchrun (torchrun --nproc-per-node N -m pdmd bench ...).
     """
     options = Options(**arguments)
-    exit_unless_passed(run_bench(options).verdicts, options.allow_undecided, options.report_only)
+    measured = run_bench(options)
+    verdicts = measured.verdicts
+    if options.base and measured.results and not verdicts:  # exit code 0 would read as a pass
+        verdicts = {f"--base {options.base}": "no student was judged against it"}
+    exit_unless_passed(verdicts, options.allow_undecided, options.report_only)
 
 
 # typer takes the command line from a function's signature.

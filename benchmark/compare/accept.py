@@ -46,8 +46,8 @@ from ..results.saved import (
     locate,
     read_saved,
 )
+from ..results.seal import FIRST_RESULT, SEAL, changed_files, checksum, checksums_in
 from ..results.stale import why_stale
-from ..upgrade.results import KEEPS_FIRST
 from .by_prompt import checked_metrics, results_of, with_flow_of_base
 from .ignored import warn_for_sides
 from .pair.sides import check_not_above_results, pair
@@ -150,10 +150,12 @@ def accept(
         now = datetime.now(UTC).isoformat(timespec="seconds")
         entry = {"when": now, "reason": reason.strip(), "replaced": replaced, "comparison": without_folders(outcome)}
         plan = _plan_for_first(target, saved, comparison, parsed_gates)
-        record = {"accepted": [*history, entry]} | _record_of_first(target, plan)
+        checksums = checksums_in(saved.path.parent)
+        if plan.keeps_first:  # so that a comparison notices if first/ is lost or replaced
+            checksums[FIRST_RESULT] = checksum(target if plan.takes_old_baseline else _first_file(target))
         with replacing(target.parent) as change:
             set_aside = _keep_old_baselines(change, target, plan)
-            _write_baseline(change, saved, target, record)
+            _write_baseline(change, saved, target, [*history, entry], checksums)
     return Accepted(target, entry, comparison, plan.why_reset, set_aside, _needs_of_a_job(saved))
 
 
@@ -187,7 +189,7 @@ def _needs_of_a_job(baseline: SavedResult) -> str:
 
 
 def _check_complete(new: SavedResult) -> None:
-    """Raise UserError for a result that is unfinished or stale, or that has no values for single samples."""
+    """Raise UserError for a result that is unfinished, stale or changed, or that has no values for single samples."""
     check_has_samples(new)
     folder = new.path.parent
     if new.result.stopped_early:
@@ -196,6 +198,9 @@ def _check_complete(new: SavedResult) -> None:
         )
     if error := why_stale(new.path):
         raise UserError(f"{folder} is stale, since a later benchmark failed to replace it ({error}); measure it again")
+    for name, change in changed_files(new).items():  # the baseline's new seal would hide that
+        if name != FIRST_RESULT:
+            raise UserError(f"{folder / name} {change}; restore that file, or measure the model again")
 
 
 def _check_keeps_seeds(baseline: Path, new: SavedResult) -> None:
@@ -315,14 +320,6 @@ def _plan_for_first(baseline: Path, new: SavedResult, comparison: Comparison | N
     return _FirstPlan(keeps_first=True, is_cleared=has_first, takes_old_baseline=True, why_reset=why_reset)
 
 
-def _record_of_first(baseline: Path, plan: _FirstPlan) -> dict[str, Any]:
-    """Return what the new baseline records about first/, so that a comparison notices if it is lost or replaced."""
-    checksum = ""
-    if plan.keeps_first:
-        checksum = read_saved(baseline if plan.takes_old_baseline else _first_file(baseline)).samples_sha256
-    return {KEEPS_FIRST: plan.keeps_first, "first_sha256": checksum}
-
-
 def _is_usable(old: Path, new: Path, gates: Gates | None) -> bool:
     """Return whether an `old` result is whole and can be compared with the `new` one, as a first baseline must."""
     try:
@@ -361,10 +358,15 @@ def _first_file(baseline: Path) -> Path:
 # The files.
 
 
-def _write_baseline(change: Change, saved: SavedResult, target: Path, record: dict[str, Any]) -> None:
-    """Write a result as the baseline `target`, and add the `record` of its history to the provenance."""
+def _write_baseline(
+    change: Change, saved: SavedResult, target: Path, history: list[Any], checksums: Mapping[str, str]
+) -> None:
+    """Write a result as the baseline `target`, with its `history`, and with the `checksums` of its files as its seal.
+
+    A baseline describes an earlier state of its folder of samples, so its seal lists no samples.
+    """
     _copy_companion_files(change, saved.path, target)
-    provenance = dict(saved.result.provenance) | record
+    provenance = dict(saved.result.provenance) | {"accepted": history, SEAL: {"files": dict(checksums)}}
     generation = dict(saved.result.generation)
     # The path to another tool's samples is relative to the result, which is moving, so it has to be written anew.
     if folder := schema.media_folder(saved.result, saved.path):

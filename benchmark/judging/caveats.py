@@ -1,4 +1,4 @@
-"""Works out what a verdict does not cover, and why, as in "passed, but 3 of 220 prompts were not judged".
+"""Works out what a verdict does not cover, and why, as in "passed, but sharpness was not judged".
 
 `caveats_of` lists all kinds of gap. Each kind has a function that can be read alone, and that yields nothing if there
 is no such gap. In these functions, `judged` names the metrics whose gates were applied.
@@ -13,7 +13,6 @@ from pdmd.errors import listed, suggest
 from ..artefacts.faults import names_of_counts
 from ..features.known_weights import alternative_in
 from ..metrics.table import BACKS_UP, LIKENESS, UNKNOWN_METRIC, compares_seeds, plain_title, spec, title
-from ..samples.frame_format import is_readable
 from ..suites import SUITES
 from .align.aligned_results import AlignedResults
 from .align.comparability import Cause
@@ -21,7 +20,6 @@ from .align.estimators import networks_behind
 from .align.values import Aligned
 from .checks import NOT_MEASURED, PASSED, UNDECIDED, Caveat
 from .comparison import Comparison
-from .corrections import Rule
 from .evidence import Outcome
 from .gate_files import Gate, Gates
 from .user_metric_caveats import caveats_on_user_metrics
@@ -36,8 +34,7 @@ def caveats_of(aligned: Aligned, gates: Gates, outcomes: Sequence[Outcome]) -> t
         *_prompts_with_one_seed(results),
         *_skipped_gates(results, [gate for gate in gates.gates if gate.metric not in judged]),
         *_lenient_lpips(results, outcomes),
-        *_prompts_without_base(results),
-        *_prompts_without_values(aligned, judged),
+        *_prompts_beyond_a_metric(aligned, judged),
         *caveats_on_user_metrics(aligned, gates, judged),
     )
 
@@ -111,44 +108,15 @@ def _lenient_lpips(results: AlignedResults, outcomes: Sequence[Outcome]) -> Iter
         yield Caveat("LPIPS used the more lenient VGG-16", cause)
 
 
-def _prompts_without_base(results: AlignedResults) -> Iterator[Caveat]:
-    """Yield a caveat for the student's prompts that have no readable sample in the base."""
-    base, student = results.base.by_prompt, results.student.by_prompt
-    unpaired = [prompt for prompt in student if not any(map(is_readable, base.get(prompt, ())))]
-    if unpaired:
-        units = results.base.result.units
-        yield Caveat(f"{len(unpaired)} of {len(student)} {units} were not judged", "the base lacks them")
-
-
-def _prompts_without_values(aligned: Aligned, judged: Sequence[str]) -> Iterator[Caveat]:
-    """Yield one caveat for the prompts that have a pair of samples, but no pair of values for some gates.
-
-    For example, of 20 prompts, the flow has no value for "dog" and the sharpness none for "dog" and "cat". The caveat
-    then says that 2 of 20 prompts were not judged on these two metrics, and gives the first cause that it finds.
-
-    A metric with a `values.problem` needs no caveat, since that problem fails its gate.
-    """
+def _prompts_beyond_a_metric(aligned: Aligned, judged: Sequence[str]) -> Iterator[Caveat]:
+    """Yield a caveat for each judged metric that does not suit some prompts, such as one that looks for faces."""
     results = aligned.results
-    paired = set(results.student_samples.prompts.tolist())
-    skipped: set[str] = set()
-    titles: list[str] = []
-    causes: list[str] = []
+    prompts = set(results.student_samples.prompts.tolist())
     for values in aligned.values:
-        if results.is_subject_motion(values.metric):  # it is meant to skip the prompts without a subject
-            continue
-        without_value = paired - set(values.ids)
-        if not without_value or values.metric not in judged or values.problem:
-            continue
-        skipped |= without_value
-        titles.append(title(values.metric))
-        if values.left_out:
-            causes += values.left_out
-        else:  # the prompts may have been left out for their noise
-            causes += [correction.note for correction in values.corrections if correction.rule == Rule.EQUAL_NOISE]
-    if skipped:
-        cause = causes[0] if causes else "they have too few samples"
-        units = results.base.result.units
-        yield Caveat(f"{len(skipped)} of {len(paired)} {units} were not judged on {listed(titles)}", cause)
+        skipped = prompts - set(values.ids)
+        if skipped and values.metric in judged and results.may_not_apply(values.metric) and not values.problem:
+            how_many = f"{len(skipped)} of {len(prompts)} {results.base.result.units}"
+            yield Caveat(f"{title(values.metric)} has no value in {how_many}", listed(sorted(skipped)))
 
 
 def turned_off_gates(comparison: Comparison, gates: Gates) -> Iterator[Caveat]:

@@ -16,6 +16,7 @@ from ..results.stored_user_metrics import spec_in
 from ..samples.rounds import Round
 from ..samples.speed import Speedup
 from .align.aligned_results import AlignedResults
+from .align.ledger import Ledger
 from .change_records import CameraChange, Change, SubjectDoubt, ToneChange
 from .checks import FAILED, NOT_MEASURED, UNDECIDED, Caveat, CheckedResult
 from .distributions import Coverage
@@ -33,6 +34,7 @@ class Comparison(CheckedResult[Check]):
     level    the confidence of all gates together
     changes  how each metric changed
     results  the two results that were compared, with their samples paired
+    ledger   says of each sample whether the gates and counts have judged it, and if not, why
     """
 
     schema_version: int
@@ -43,6 +45,7 @@ class Comparison(CheckedResult[Check]):
     level: float
     changes: tuple[Change, ...]
     results: AlignedResults
+    ledger: Ledger
     summary: tuple[str, ...] = ()  # the outcome in words, then each metric's
     #: The comparison with the first baseline that was ever accepted, if that is not the base. It reveals a series of
     #: small losses. Its checks are among this comparison's `checks` too, marked as `since_first`.

@@ -19,8 +19,7 @@ class Rule(Enum):
 
     # pair_metrics.py
     BLANK_FRAMES = "blank frames, noise and cuts count as still"
-    UNUSABLE_PAIRS = "pairs with a black image or a ruined base are left out"
-    RARE_GRAIN = "a few grainy pairs are left out of the motion"
+    UNUSABLE_PAIRS = "the samples that were not judged are left out"
     PURE_NOISE = "pure noise has no motion, detail or diversity"
     # motion_values.py
     SLOW_DRIFT = "slow drift is no loss and no gain"

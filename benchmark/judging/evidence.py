@@ -187,6 +187,11 @@ class Count:
         return FAULTS[self.name]
 
     @property
+    def advice(self) -> str:
+        """What to do about the fault, if more samples or other training would not help; otherwise empty."""
+        return self.fault.advice
+
+    @property
     def as_judged(self) -> Count:
         """The count that has decided the status: the joint count if there is one, or else this count."""
         return self.joint or self
@@ -215,8 +220,14 @@ class ArtefactCount(Count):
     """The samples with a visible artefact, or with damage against a reference: "5 of 20 clips stand still"."""
 
 
+@dataclass(frozen=True)
 class MissingSamples(Count):
-    """The samples that the student lacks in whole or in part, or that cannot be compared."""
+    """The samples that were not judged, for any cause. `remedy` is for the main cause, and is not in the JSON."""
+
+    remedy: str = ""
+
+    advice = property(attrgetter("remedy"))
+    title = property(lambda self: "samples that were not judged")
 
     @property
     def prompts_to_look_at(self) -> tuple[str, ...]:

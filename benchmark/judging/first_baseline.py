@@ -2,11 +2,12 @@
 
 Small losses add up: if each of three accepted baselines has lost 10 % of the flow, every step has passed, and yet 27 %
 are gone. So judge.py applies the rules twice, the second time with `gates_for_first_baseline`.
-`with_checks_against_first` then merges the two comparisons.
+`checks_against_first` then chooses the checks that count for the verdict.
 
 A baseline's folder holds the current baseline, and keeps the first baseline in its subfolder first/.
 """
 
+from collections.abc import Sequence
 from dataclasses import replace
 
 from ..metrics.table import title
@@ -14,7 +15,7 @@ from .align.aligned_results import AlignedResults
 from .align.comparability import Cause
 from .checks import FAILED, UNDECIDED, Caveat
 from .comparison import Comparison
-from .evidence import Check, LostPart
+from .evidence import Check, LostPart, NotJudged
 from .gate_files import NOT_WORSE, Gates
 from .gates import may_fail_later
 from .user_metric_caveats import SAME_VERSION, is_edited
@@ -22,31 +23,37 @@ from .user_metric_caveats import SAME_VERSION, is_edited
 NAME_OF_CHECK = "first baseline"
 
 
-def with_checks_against_first(comparison: Comparison, against_first: Comparison, is_last: bool) -> Comparison:
-    """Return the comparison with the checks against the first baseline added. `is_last` is false if more rounds can
-    follow."""
-    # A student with the current baseline's very files needs no more prompts: those files were judged with all of them.
-    awaits_more_prompts = not (is_last or comparison.same_files)
-    checks = list(comparison.checks)
+def checks_against_first(
+    against_first: Comparison | str | None, checks: Sequence[Check], awaits_more_prompts: bool
+) -> list[Check]:
+    """Return the checks of the comparison with the first baseline. That is a reason if it could not be made, and None
+    if no first baseline is kept. `checks` are those against the current baseline."""
+    if against_first is None:
+        return []
+    if isinstance(against_first, str):
+        return [_unusable(against_first)]
+    if lost := [check for check in against_first.lost_parts if check not in checks]:  # the others are the student's
+        return [_unusable(lost[0].text)]
+    since_first = []
     for check in against_first.checks:
-        if check in against_first.lost_parts:  # `comparison` already has a check for the lost file
-            continue
-        decides = check.decides and _decides(check, against_first, awaits_more_prompts)
-        checks.append(replace(check, decides=decides, since_first=True))
+        if not isinstance(check.evidence, NotJudged):  # `checks` has such a check already
+            decides = check.decides and _decides(check, against_first, awaits_more_prompts)
+            since_first.append(replace(check, decides=decides, since_first=True))
+    return since_first
+
+
+def with_first(comparison: Comparison, against_first: Comparison) -> Comparison:
+    """Return the comparison with its field `first` filled in, and with the caveats on that."""
     # Only the comparison with the current baseline lists the change of every prompt.
     changes_without_prompts = tuple(replace(change, prompts=()) for change in against_first.changes)
     first = replace(against_first, changes=changes_without_prompts)
-    caveats = _caveats_on_changed_code(comparison, against_first.results)
-    return replace(comparison, checks=tuple(checks), first=first).with_caveats(*caveats)
+    return replace(comparison, first=first).with_caveats(*_caveats_on_changed_code(comparison, against_first.results))
 
 
-def without_first(comparison: Comparison, reason: str) -> Comparison:
-    """Return the comparison with a check that rules out a pass, since the first baseline is unusable for this
-    `reason`."""
+def _unusable(reason: str) -> Check:
     text = "the losses since the first baseline cannot be judged"
     advice = f"restore the baseline's folder first/, or accept a result with --report-only to begin anew ({reason})"
-    check = Check(NAME_OF_CHECK, UNDECIDED, text, evidence=LostPart(advice))
-    return replace(comparison, checks=(*comparison.checks, check))
+    return Check(NAME_OF_CHECK, UNDECIDED, text, evidence=LostPart(advice))
 
 
 def gates_for_first_baseline(gates: Gates, results: AlignedResults) -> Gates:

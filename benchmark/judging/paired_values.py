@@ -48,8 +48,7 @@ class PairedValues:
     ids: tuple[str, ...] = ()
     unit: str = ""
     same_files: bool = False  # both results were measured on the same files, so there is no loss at all
-    problem: str | None = None  # why the metric cannot be judged, such as too many prompts without a value
-    left_out: tuple[str, ...] = ()  # notes on samples that were left out without causing a `problem`
+    problem: str | None = None  # why the metric cannot be judged, such as a cell that holds no number
     scale_name: str = ""  # the scale that the results record for the metric, such as "ratio"
     user_spec: MetricSpec | None = None  # the definition of a user's metric; None for a built-in metric
     corrections: tuple[Correction, ...] = ()  # what each rule has done to the stored values, in order

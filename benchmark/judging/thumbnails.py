@@ -37,8 +37,12 @@ ROUNDING_LEVELS = 2
 MAX_UNLIKE_SHARE = 0.05
 
 
-def needs_network(results: AlignedResults, gates: Gates, outcomes: Sequence[Outcome]) -> bool:
-    """Return whether a comparison gets the check NEEDS_NETWORK. `outcomes` are what the `gates` have decided."""
+def check_thumbnails(results: AlignedResults, gates: Gates, outcomes: Sequence[Outcome]) -> list[Check]:
+    """Return NEEDS_NETWORK, or no check. `outcomes` are what the `gates` have decided."""
+    return [NEEDS_NETWORK] if _needs_network(results, gates, outcomes) else []
+
+
+def _needs_network(results: AlignedResults, gates: Gates, outcomes: Sequence[Outcome]) -> bool:
     if not results.has_seeds or results.same_files or _user_relies_on_thumbnails(results, gates):
         return False
     statuses = {outcome.metric: outcome.status for outcome in outcomes if outcome.status != NOT_MEASURED}
@@ -67,7 +71,8 @@ def _is_better_than_thumbnails(metric: str) -> bool:
 def _repeats_the_base(results: AlignedResults) -> bool:
     """Return whether nearly all of the student's samples nearly equal their partners, as after a conversion to another
     engine or format. The student is then as diverse as the base."""
-    pairs = [(base_row, row) for base_row, row in results.paired_rows if key_of(row) not in results.skipped_pairs]
+    _, judged = results.ledger.rows(PICTURES_ALIKE)
+    pairs = [(base_row, row) for base_row, row in results.paired_rows if key_of(row) in judged]
     unlike_pairs = 0
     with results.signature_readers() as (read_base, read_student):
         for prompt_pairs in grouped(pairs, lambda pair: pair[0]["id"]).values():

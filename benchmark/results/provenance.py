@@ -65,7 +65,6 @@ class Provenance(Section):
     git: Mapping[str, Any] | None = None  # see `git_commit`
     flow: Mapping[str, Any] | None = None  # the estimator of the optical flow; None for images
     accepted: Sequence[Mapping[str, Any]] = ()  # a baseline's history: an entry for each --accept, the oldest first
-    first_sha256: str = ""  # a baseline's record of the samples in its folder first/; empty if it has none
 
     @property
     def flow_name(self) -> str:

@@ -22,7 +22,7 @@ from typing import Any
 
 from pdmd.domains import domain_of
 from pdmd.errors import UserError
-from pdmd.io.checksums import digest, json_sha256, listing_sha256
+from pdmd.io.checksums import digest, listing_sha256
 from pdmd.io.csv_file import read_csv
 from pdmd.io.files import parse_json, refuse_pointers
 from pdmd.io.outputs import is_set_aside
@@ -37,7 +37,7 @@ from ..samples.frame_format import is_clip
 from ..samples.manifest import MANIFEST, NotASample, Sample, grouped
 from ..samples.matching.pairing import table_from_names
 from ..suites import DIVERSITY, SUITES
-from ..upgrade import records, versions
+from ..upgrade import records
 from ..upgrade import results as upgrade
 from . import embeddings, schema, signatures
 from .causes import causes_of
@@ -154,21 +154,6 @@ class SavedResult:
     def embeddings_file(self, metric: str) -> Path:
         return self.path.with_name(embeddings.DINOV3 if metric == LIKENESS else embeddings.DINOV2)
 
-    @property
-    def had_signatures(self) -> bool:
-        """Whether the result was written with signatures, even if their file is gone."""
-        return versions.wrote_signatures(self.result.provenance)
-
-    @property
-    def has_lost_rows(self) -> bool:
-        """Whether items.csv has fewer prompts or samples than result.json says were measured."""
-        stored = self.stored or self
-        result = stored.result
-        seeds = 1 if result.made.model.is_media else len(result.made.suite.seeds)  # a folder may have any number
-        # A folder may cover only some of the suite's prompts, and `result.expected` counts them all.
-        measured_prompts = max((metric.n for metric in result.metrics), default=0)
-        return result.has_prompts and len(stored.items) < measured_prompts * seeds
-
     @cached_property
     def home(self) -> Path:
         """The folder of the samples: the result's own folder, or the folder that was measured with --media."""
@@ -190,11 +175,6 @@ class SavedResult:
         if self.has_changed(row):
             raise UserError(f"{row['file']} was changed since it was measured")
         return path_inside(self.home, row["file"])
-
-    @property
-    def samples_sha256(self) -> str:
-        """One checksum of all measured files. It identifies a result, whatever has happened to its line ends."""
-        return json_sha256(sorted(row.get("sha256", "") for row in self.items))
 
     def has_changed(self, row: Mapping[str, str]) -> bool:
         """Return whether a row's file has other content than was measured. A file that is gone has not changed."""
@@ -302,6 +282,10 @@ class SavedResult:
         if stored_prompts and metric in stored_prompts[0]:
             return [row for row in self.prompts if metric in row]
         return self.items
+
+    def cells(self, metric: str) -> dict[str, str]:
+        """Return each sample's cell of a metric by its file, or nothing if only whole prompts have the metric."""
+        return {row["file"]: row[metric] for row in self.items if metric in row}
 
     @cached_property
     def built_in_rows(self) -> Sequence[Mapping[str, str]]:
@@ -417,6 +401,20 @@ def bench_command(loaded: Result) -> str:
     except ValueError:
         return ""
     return shlex.join(words) if words[:2] == ["pdmd", "bench"] else ""
+
+
+def how_to_renew(saved: SavedResult, side: str, reason: str) -> str:
+    """Return the command that makes a result again, and for a baseline the command that accepts it for this `reason`.
+
+    `side` is "base" or "student". If the first command is not known, it has placeholders.
+    """
+    source = "--media FOLDER" if saved.result.made.model.is_media else "--model MODEL"
+    command = bench_command(saved.result) or f"pdmd bench --suite {shlex.quote(saved.result.suite)} {source}"
+    steps = f"benchmark the {side}'s own model or samples again with: {command}"
+    if not (side == "base" and saved.result.is_baseline):
+        return steps
+    words = "pdmd", "compare", str(saved.path.parent), "RESULT", "--accept", "--allow-undecided", "--reason", reason
+    return f"{steps}; then accept that result with: {shlex.join(words)}"
 
 
 def can_measure_again(saved: SavedResult) -> bool:

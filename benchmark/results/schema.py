@@ -100,11 +100,6 @@ class Result:
         return "accepted" in self.provenance
 
     @property
-    def keeps_first_baseline(self) -> bool:
-        """Whether a baseline's history says that its folder first/ holds an older baseline."""
-        return self.provenance.get(upgrade.KEEPS_FIRST) is True
-
-    @property
     def round(self) -> Round | None:
         """The last round that the result includes; None if it was not sampled in rounds."""
         suite, planned = self.made.suite, self.made.prompts.planned
@@ -182,6 +177,13 @@ class Result:
         metrics = tuple(metric for metric in self.metrics if metric.name not in names)
         records = {name: fields for name, fields in self.provenance[RECORDS].items() if name not in names}
         return replace(self, metrics=metrics, provenance={**self.provenance, RECORDS: records})
+
+    def with_version(self, name: str, version: str) -> Result:
+        """Return the result with another version in a metric's record."""
+        records = self.provenance[RECORDS]
+        return replace(
+            self, provenance={**self.provenance, RECORDS: {**records, name: {**records[name], "version": version}}}
+        )
 
     def first_metric(self, names: Iterable[str]) -> Metric | None:
         """Return the first of these metrics that the result has, or None if it has none of them."""

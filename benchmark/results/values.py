@@ -97,7 +97,7 @@ def _read_column(
         prompt, seed = key
         name = f"{prompt}-{seed}" if "seed" in row else prompt
         text = row.get(metric, "")
-        value = _number(text)
+        value = cell_number(text)
         if row_counts[key] > 1:
             problems[prompt] = f"{name} comes {row_counts[key]} times"
         elif not text:
@@ -137,8 +137,8 @@ def without_blank_frames(row: Mapping[str, str], metric: str) -> float | None:
     # A result without the corrected column still has a thumbnail of each clip, in the column `look`. The thumbnail is
     # all zeros if the clip shows nothing, and such a clip has no motion.
     shows_nothing = set(row.get("look", "")) == {"0"}
-    corrected = _number(row.get(WITHOUT_BLANK[metric], "0" if shows_nothing else ""))
-    stated = _number(row.get(metric, ""))
+    corrected = cell_number(row.get(WITHOUT_BLANK[metric], "0" if shows_nothing else ""))
+    stated = cell_number(row.get(metric, ""))
     # Counting frames as still can only lower a value. The test is also false if either cell is empty, and so NaN.
     return corrected if 0 <= corrected < stated * (1 - CELL_ROUNDING) else None
 
@@ -166,7 +166,7 @@ def prompt_means(samples: Mapping[Key, float]) -> dict[str, float]:
     return {prompt: math.fsum(numbers) / len(numbers) for prompt, numbers in by_prompt.items()}
 
 
-def _number(text: str) -> float:
+def cell_number(text: str) -> float:
     """Return a cell's number. Return NaN if the cell holds no number, or one that is larger than any metric's."""
     try:
         value = float(text)

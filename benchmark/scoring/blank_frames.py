@@ -19,11 +19,11 @@ from typing import Any
 import cv2
 import numpy as np
 
-from ..metrics.common.bars import between_bars
 from ..features.dis import halved
 from ..features.estimators import MIN_SIDE, FlowEstimator, pixel_grid, warp
 from ..metric_record import GUARD_KEY
 from ..metrics.common.arithmetic import MAD, magnitude
+from ..metrics.common.bars import between_bars
 from ..metrics.common.inputs import PairFlow
 
 #: Frames are blurred over about this many pixels a side, which removes most grain. Small frames get half.

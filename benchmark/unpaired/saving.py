@@ -34,6 +34,7 @@ from ..report import write_report
 from ..results import provenance, schema
 from ..results.saved import ITEM_COLUMNS
 from ..results.schema import Metric, Result
+from ..results.seal import checksums_in, with_sealed_files
 from ..running.request import suite_in
 from ..samples.manifest import MANIFEST
 from ..stats import LEVEL, Interval
@@ -84,7 +85,7 @@ def save(measured: MeasuredSet, folder: Path) -> None:
         files = _write_images(measured, folder)
         write_text(folder / "items.csv", _items_csv(measured, files))
         write_text(folder / "prompts.csv", _groups_csv(measured.metrics))
-        saved = _as_result(measured)
+        saved = with_sealed_files(_as_result(measured), checksums_in(folder))
         write_report(saved, folder)
         schema.save(saved, folder / "result.json")
 

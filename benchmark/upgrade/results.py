@@ -29,7 +29,7 @@ UNUSABLE_FILES = "none: correct the files that Problems lists"
 NOT_A_SAMPLE = "is not a sample"
 #: Up to 0.17.0, a report's tables had these names beside a table of the user's. They go with their report.
 RENAMED_TABLES = "pdmd-table.csv", "pdmd-table.tex"
-#: The key in a baseline's provenance that says whether its folder first/ holds an older baseline.
+#: In 0.19.0, this key in a baseline's provenance said whether its folder first/ holds an older baseline.
 KEEPS_FIRST = "keeps_first"
 #: Up to 0.18.0, only these words of a baseline's latest acceptance showed that it had kept a first baseline.
 NOT_FAILED = "gates passed", "gates undecided"
@@ -88,7 +88,7 @@ def with_keeps_first(content: Content) -> Content:
     baseline without failing, except in 0.1.0, which kept none."""
     provenance = content["provenance"]
     history = provenance.get("accepted")
-    if KEEPS_FIRST in provenance or not history:
+    if KEEPS_FIRST in provenance or "seal" in provenance or not history:
         return content
     is_from_0_1 = has_unescaped_cells(provenance)
     keeps_first = history[-1]["comparison"].startswith(NOT_FAILED) and not is_from_0_1

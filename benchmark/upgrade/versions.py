@@ -4,7 +4,7 @@ records.py then completes each metric's record. This file spells out the keys an
 stored. Do not update them when a metric gets a new version.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping, Sequence, Set
 from dataclasses import dataclass, replace
 from typing import Any
 
@@ -27,6 +27,15 @@ def upgraded(provenance: Mapping[str, Any], metrics: Sequence[Any], items: Rows,
     for step in STEPS:
         stored = replace(stored, provenance={**stored.provenance, **step(stored)})
     return stored.provenance
+
+
+def where_versions_differ(metric: str, versions: Set[str]) -> str:
+    """Return the column of items.csv that marks the only samples to which two versions of a metric give different
+    values, or "" if any sample may differ.
+
+    Up to 0.19.0, the sharpness included black bars. A baseline has no samples to measure again, but stays usable.
+    """
+    return "black_bars" if metric == "sharpness" and versions == {"1", "2"} else ""
 
 
 def wrote_signatures(provenance: Mapping[str, Any]) -> bool:

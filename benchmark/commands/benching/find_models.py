@@ -10,6 +10,7 @@ A "module" is the user's own network, wrapped in a FlowModel.
 
 from collections.abc import Sequence
 from dataclasses import replace
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from pdmd.errors import UserError, visible
@@ -132,15 +133,36 @@ def with_newest_model(options: Options, teacher_function: str | None) -> Options
 
     That is the newest finished run, together with its teacher unless --base names something else to judge it against.
     Without a finished run it is the FILE.py:FUNCTION that --teacher names, or else the built-in teacher `sprites`.
+
+    Raises UserError if a newer run is unfinished, since a job whose training has died would pass on the run before.
     """
     from pdmd.run import newest_finished
 
     from ...generating.shard import own_shard
 
     newest = newest_finished()
+    if unfinished := _newer_unfinished_run(newest):
+        or_finished = (
+            f", or name the finished run with --model {newest}" if newest else ", or name a model with --model"
+        )
+        raise UserError(f"the newest run, {unfinished}, is unfinished; let it finish{or_finished}")
     model = str(newest or teacher_function or "sprites")
     adds_teacher = bool(newest) and not (options.base or options.action)
     if own_shard().rank == 0:
         origin = "the newest finished run" if newest else "no finished run in runs/"
         print(f"benchmarking {visible(model)} ({origin}){' and its teacher' if adds_teacher else ''}")
     return replace(options, model=[model], with_teacher=options.with_teacher or adds_teacher)
+
+
+def _newer_unfinished_run(finished: Path | None) -> Path | None:
+    """Return a run in runs/ without a student that has begun or saved a checkpoint after the `finished` run ended."""
+    from pdmd.teachers.sources.model_files import STUDENT_FILE, has_student
+    from pdmd.teachers.sources.run_layout import CHECKPOINTS, RUNS, STUDENT
+
+    finished_at = (finished / STUDENT / STUDENT_FILE).stat().st_mtime if finished else 0.0
+    for config in sorted(RUNS.glob("*/config.json"), reverse=True):
+        run = config.parent
+        written_at = max(path.stat().st_mtime for path in (config, run / CHECKPOINTS) if path.exists())
+        if written_at >= finished_at and not has_student(run / STUDENT):
+            return run
+    return None

@@ -85,7 +85,7 @@ IGNORED: Table = {
     # How they are measured and judged
     **dict.fromkeys(("weights", "fetch", "without"), (PREPARE, MIXTURE)),
     **dict.fromkeys(("flow", "dynamic_degree"), (PREPARE, NO_FLOW, *_NO_PROMPTS)),
-    "base": (PREPARE, *_NO_PROMPTS),
+    "base": (PREPARE,),
     "same_seed": (PREPARE, *_NO_PROMPTS),  # without a base, `same_seed_rule` warns
     "json": (PREPARE,),
     **dict.fromkeys(("needed", "gated", "command"), (PREPARE,)),

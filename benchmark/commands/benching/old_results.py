@@ -34,15 +34,20 @@ SWEEP_SUFFIX = re.compile(r"(-strength--?[\d.]+)?(-\d+-steps)?$")
 
 @dataclass
 class Marks:
-    """The `folders` whose results a command may replace. Those that were not stale before are `newly_marked`."""
+    """The `folders` whose results a command may replace. Those that were not stale before are `newly_marked`.
+
+    Between the search for the models and their loading, `is_checking` is true: an error then is one in the command.
+    """
 
     options: Options
     suites: Sequence[Suite]
     folders: list[Path] = field(default_factory=list)
     newly_marked: set[Path] = field(default_factory=set)
+    is_checking: bool = False
 
     def add(self, models: Sequence[str] = (), media: Sequence[Path] = ()) -> None:
         """Mark the old results of these values of --model and --media."""
+        self.is_checking = False
         options = replace(self.options, model=list(models), media=list(media))
         is_first_rank = os.environ.get("RANK", "0") == "0"  # a later rank might mark a result that is already new
         if options.action or options.dry_run or not is_first_rank:
@@ -62,10 +67,11 @@ class Marks:
 
     @contextmanager
     def looking_up(self, models: Sequence[str]) -> Iterator[None]:
-        """Wrap the search for models, which comes before they are loaded. They stay marked only if it fails."""
+        """Wrap the search for models, which comes before they are loaded. They stay marked, since the process may be
+        killed at any time."""
         self.add(models)
         yield
-        self.keep_only([])
+        self.is_checking = True
 
 
 @contextmanager
@@ -75,6 +81,8 @@ def marking_stale(options: Options, suites: Sequence[Suite]) -> Iterator[Marks]:
     try:
         yield marks
     except Exception as error:
+        if marks.is_checking and isinstance(error, UserError):
+            marks.keep_only([])
         for folder in marks.folders:
             if (folder / STALE).is_file() and not options.dry_run:
                 _record_failure(folder, error, options)

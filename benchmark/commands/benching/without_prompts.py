@@ -33,7 +33,7 @@ class Measured:
 
     numbers   what --json writes
     results   the path of each result.json
-    verdicts  each student's verdict. Models without prompts are only measured, and so get none
+    verdicts  each student's verdict. Models without prompts only get one with --base
     """
 
     numbers: dict[str, Any]
@@ -80,7 +80,8 @@ def bench_unconditional(options: Options, sources: Sequence[ModelSource], marks:
     print(f"report: {visible(out / 'report.md')} and report.html")
     folders = [str(out / name) for name in comparison.details["results"]]
     print(f"results for pdmd compare: {visible(', '.join(folders))}")
-    return Measured(reporter.record(), [Path(folder, "result.json") for folder in folders])
+    files = [Path(folder, "result.json") for folder in folders]
+    return Measured(reporter.record(), files, _verdicts(options, files))
 
 
 @ordinary_modes()
@@ -123,7 +124,33 @@ def bench_mixtures(options: Options, sources: Sequence[ModelSource], marks: Mark
     picture = out / "groups.png"
     modes.plot_mode_weights(measured, picture)
     print(f"picture: {visible(picture)}")
-    return Measured({name: asdict(spread) for name, spread in measured}, [folder / "result.json" for folder in folders])
+    files = [folder / "result.json" for folder in folders]
+    return Measured({name: asdict(spread) for name, spread in measured}, files, _verdicts(options, files))
+
+
+def _verdicts(options: Options, files: Sequence[Path]) -> dict[str, str]:
+    """Judge these new results against --base, which is one of them or a stored result. Print and return the verdicts.
+
+    Raises UserError if there is no such base, or if it cannot be compared with them.
+    """
+    if not options.base:
+        return {}
+    from ...judge import judge_all
+    from ...judging.base import with_base_first
+    from ...render import text
+    from ...render.record.report import report_of
+    from ...results.saved import is_result, locate
+    from ...results.schema import is_undistilled
+    from ...run import NO_VERDICT
+
+    base = locate(Path(options.base)) if is_result(Path(options.base)) else options.base
+    is_stored = isinstance(base, Path) and base.resolve() not in map(Path.resolve, files)
+    results = with_base_first([Path(base), *files] if is_stored else files, base)
+    verdicts = judge_all(results)
+    if not (options.quiet and options.is_from_python):
+        text.show(report_of(results, verdicts), options.quiet)
+    students = [label for label in verdicts if not is_undistilled(results[label].result)]
+    return {label: verdicts[label].status or NO_VERDICT for label in students}
 
 
 #: The benchmark for each kind of model that takes no prompts.

@@ -1,46 +1,43 @@
 """Two saved results, a base and a student, with their samples paired. Says which samples can be compared.
 
-Every rule asks `AlignedResults` for its samples, so that all rules leave out the same ones. They are narrowed down in
-three steps. For example, the base has the seeds 0 to 3 of a prompt, and the student has 0 to 2, of which 2 is
-unreadable:
+Every rule asks `AlignedResults` for its samples, which it takes from its `ledger` (ledger.py). For example, the base
+has the seeds 0 to 3 of a prompt, and its seed 1 is noise. The student has 0 to 2, of which 2 is unreadable:
 
-    property  what it has                                                     the base's seeds  the student's seeds
-    rows      every line of each side's items.csv                             0 1 2 3           0 1 2
-    readable  the rows whose sample both sides have, and can read             0 1               0 1
-    samples   those, if the two sides agree in format, each with its partner  0 1               0 1
+    property  what it has                                               the base's seeds  the student's seeds
+    rows      every line of each side's items.csv                       0 1 2 3           0 1 2
+    readable  the rows whose sample both sides have, and can read       0 1               0 1
+    samples   the pairs that the ledger lets the counts use             0                 0
 
-Each of the three is a tuple (base, student). The built-in metrics also skip the `skipped_pairs` among the `samples`.
-The later sections of the class each answer one kind of question, and can be read alone. Nothing here opens a sample.
+Each of the three is a tuple (base, student). The later sections of the class each answer one kind of question, and can
+be read alone. Nothing here opens a sample.
 """
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import cached_property
-from itertools import compress
 from operator import itemgetter
 
 import numpy as np
 
-from pdmd.errors import listed
-
-from ...artefacts.detectors import ItemRow, Samples, blank, newly_pure_noise, thumbnails_of
+from ...artefacts.detectors import ItemRow, Samples, thumbnails_of
 from ...artefacts.signature import Signature
 from ...artefacts.slow_drift import moves_visibly
 from ...metric_record import MetricRecord, missing_record
-from ...metrics.table import CONTENT, FLOW, SUBJECT_MOTION, name_by_dis, parse_name, spec
+from ...metrics.table import CONTENT, SUBJECT_MOTION, parse_name, spec
 from ...results import signatures
 from ...results.saved import Key, SavedResult, key_of
 from ...results.stored_user_metrics import NAME_THE_PROMPTS, advice_to_measure_again, lacked_prompts
-from ...samples.black import MIN_REMAINING, is_black_image
 from ...samples.frame_format import format_of, how_to_match, is_readable, nearly
 from ...samples.manifest import grouped
 from ...samples.matching.pairing import JointTable, without_common_seed
 from ...samples.rounds import is_large_motion_suite
 from ..gate_files import SMALL_FRAMES
+from . import ledger
 from .comparability import Cause, Comparability, compare_records
-from .grain import rare_grain
+from .ledger import Ledger, ledger_of
 from .pair_checks import format_pairs, formats_of
+from .prompt_lists import have_other_lists
 from .same_files import have_same_files, is_same_model
 
 #: Reads a sample's signature by the sample's sha256. It returns None if the signature is not stored.
@@ -50,7 +47,6 @@ MIN_SAME_SCENE_CORRELATION = 0.5
 #: The prompts count as having equally many seeds if at most this share of the pairs is absent.
 MAX_ABSENT_SHARE = 0.1
 NO_SUBJECT = "too few of the base's clips have a subject that moves"
-WITH_BLACK_IMAGES = "prompts whose values include black images"
 
 
 @dataclass(frozen=True)
@@ -64,8 +60,15 @@ class AlignedResults:
     other_versions: tuple[str, ...] = ()  # the metrics that were removed because the two sides' versions differ
     why_not_measured_again: str = ""  # why measure_again.py could not give them the same version
     unpaired_prompts: frozenset[str] = frozenset()  # those that ../further_seeds.py compares whatever their seeds
+    moved_prompts: frozenset[str] = frozenset()  # those with another place in the student's list, and so other seeds
+    #: For each metric whose two versions agree on most samples, the column of items.csv that marks the other samples.
+    changed_where: Mapping[str, str] = field(default_factory=dict)
 
     # Which samples are compared
+
+    @cached_property
+    def ledger(self) -> Ledger:
+        return ledger_of(self.base, self.student, self.prompts_with_other_seeds, self.changed_where)
 
     @cached_property
     def rows(self) -> tuple[dict[Key, ItemRow], dict[Key, ItemRow]]:
@@ -81,10 +84,10 @@ class AlignedResults:
 
     @cached_property
     def samples(self) -> tuple[Samples, Samples]:
-        """The `readable` samples of the base and of the student, in the prompts whose two sides have the same size and
-        frame rate. A `Samples` has one side's `rows`, and for each row the other side's, in `partners`."""
-        base, student = self.readable
-        ids = [prompt for prompt in base if prompt in student and prompt not in self.format_mismatches]
+        """The samples of the base and of the student whose artefacts are counted. A `Samples` has one side's `rows`,
+        and for each row the other side's, in `partners`."""
+        base, student = (grouped(rows.values(), itemgetter("id")) for rows in self.ledger.rows())
+        ids = list(base)
         return self._with_partners(ids, base, other_side=student), self._with_partners(ids, student, other_side=base)
 
     def _with_partners(
@@ -135,7 +138,9 @@ class AlignedResults:
     @cached_property
     def prompts_with_other_seeds(self) -> frozenset[str]:
         """The ids of the prompts whose samples are not paired by seed, usually because of --other-noise."""
-        return self.unpaired_prompts.union(without_common_seed(self.base.samples, self.student.samples))
+        return self.unpaired_prompts.union(
+            self.moved_prompts, without_common_seed(self.base.samples, self.student.samples)
+        )
 
     # Whether confidence intervals are over seeds. Usually they are over prompts, and show how a loss would vary with
     # other prompts. For a whole large suite only the seeds are left to chance, so two halves of them are compared.
@@ -170,105 +175,25 @@ class AlignedResults:
 
     @property
     def is_over_seeds(self) -> bool:
-        return self.is_whole_large_suite and self.has_halves and not self.unpaired_prompts
+        return self.is_whole_large_suite and self.has_halves and not (self.unpaired_prompts or self.moved_prompts)
 
     # Which prompts are left out for their size or frame rate
 
     @cached_property
     def format_mismatches(self) -> Mapping[str, str]:
-        """For each prompt whose first samples differ in size or frame rate, a sentence that states both formats."""
-        base, student = self.readable
-        differing = {}
-        for prompt in base:
-            if prompt not in student:
-                continue
-            base_format, student_format = format_of(base[prompt][0]), format_of(student[prompt][0])
-            if base_format and student_format and not base_format.fits(student_format):
-                differing[prompt] = f"{prompt} is {base_format} in the base, {student_format} in the student"
-        return differing
+        """For each prompt with a pair that differs in size or frame rate, a sentence that states both formats."""
+        sentences: dict[str, str] = {}
+        for gap in self.ledger.gaps:
+            if gap.cause is ledger.Cause.OTHER_FORMAT and gap.base and gap.student:
+                formats = f"{format_of(gap.base)} in the base, {format_of(gap.student)} in the student"
+                sentences.setdefault(gap.prompt, f"{gap.prompt} is {formats}")
+        return sentences
 
     @property
     def format_advice(self) -> str:
         """Advice to the user on how to bring all pairs to one size and frame rate."""
         formats = formats_of(self.base), formats_of(self.student)
         return how_to_match(format_pairs(self.pairs, formats), (self.base.home, self.student.home))
-
-    # Which pairs the built-in metrics skip. A safety checker leaves black images, which say nothing about a model. A
-    # prompt can only do without them if MIN_REMAINING other images are left, since diversity needs that many:
-    #
-    #     a black image, with enough other images      its pair is skipped (`black_pairs`)
-    #     too few other images, in the base            the whole prompt is useless (`averaged_with_black`)
-    #     too few other images, only in the student    nothing is skipped, since that is a real loss
-    #     the base's sample is noise or blank          its pair is skipped (`ruined_in_base`)
-    #     one of a model's few strongly grainy clips   DIS's metrics skip its pair (`grainy_pairs`)
-
-    @cached_property
-    def skipped_pairs(self) -> frozenset[Key]:
-        return self.black_pairs.union(self.ruined_in_base)
-
-    @cached_property
-    def black_pairs(self) -> frozenset[Key]:
-        """The keys of the pairs that are skipped because either image is black."""
-        # Each side's `black_images` lists an image only if its prompt has enough other images on that side.
-        black = {key_of(row) for row in (*self.base.black_images, *self.student.black_images)}
-        # Both sides' black images together may still leave a prompt too few pairs. It then keeps them all.
-        for rows_by_prompt in self.readable:
-            for rows in rows_by_prompt.values():
-                keys = set(map(key_of, rows))
-                if len(keys - black) < MIN_REMAINING:
-                    black -= keys
-        return frozenset(black)
-
-    @cached_property
-    def ruined_in_base(self) -> Mapping[Key, str]:
-        """The names of the base's files that are noise or blank while their partners are not, by key.
-
-        Such a file cannot serve as a reference, so the built-in metrics skip its pair. The mapping is empty if most of
-        the base is like that, since few pairs would remain. Black images are in `black_pairs` instead.
-        """
-        base = self.base_samples
-        if not base.has("look"):  # the column with the thumbnails, which the detectors need
-            return {}
-        student = Samples(base.partners, base.rows)  # the same pairs, with the roles swapped
-        only_base_is_noise = newly_pure_noise(base)
-        only_base_is_blank = blank(base) & ~blank(student)
-        is_ruined = only_base_is_noise | only_base_is_blank
-        ruined = {key_of(row): row["file"] for row in compress(base.rows, is_ruined) if not is_black_image(row)}
-        most_are_ruined = 2 * len(ruined) > len(base.rows)
-        return {} if most_are_ruined else ruined
-
-    @cached_property
-    def grainy_pairs(self) -> Mapping[Key, str]:
-        """The names of the few files, of either side, whose grain may hide their motion from DIS, by key."""
-        if self.base.result.is_toy_world or not self.both_have(name_by_dis(FLOW)):
-            return {}
-        grainy: dict[Key, str] = {}
-        for samples in self.samples:
-            grainy |= {key_of(row): row["file"] for row in compress(samples.rows, rare_grain(samples))}
-        return grainy
-
-    @cached_property
-    def averaged_with_black(self) -> frozenset[str]:
-        """The prompts that the base had to measure with their black images, which has distorted its stored values."""
-        with_black_images = {row["id"] for row in self.base.items if is_black_image(row)}
-        measured_without_them = {row["id"] for row in self.base.black_images}
-        return frozenset(with_black_images - measured_without_them)
-
-    @property
-    def why_ruined_pairs_are_skipped(self) -> str:
-        return f"pairs in which the base is noise or blank: {listed([*self.ruined_in_base.values()])}"
-
-    @property
-    def note_on_skipped_pairs(self) -> str:
-        """A line that says which pairs are left out for black images or for the base's ruined samples."""
-        reasons = []
-        if self.averaged_with_black:
-            reasons.append(WITH_BLACK_IMAGES)
-        elif self.black_pairs:
-            reasons.append("pairs with a black image")
-        if self.ruined_in_base:
-            reasons.append(self.why_ruined_pairs_are_skipped)
-        return f"left out: {'; '.join(reasons)}"
 
     # What the samples are like
 
@@ -353,6 +278,10 @@ class AlignedResults:
 
     @cached_property
     def same_files(self) -> bool:
+        """Whether the student's samples are the base's very files, apart from the prompts that only one side lists."""
+        listed = {entry.prompt for entry in self.ledger.entries if entry.cause is not ledger.Cause.NOT_LISTED}
+        if have_other_lists(self.base.result, self.student.result):
+            return have_same_files(self.base.with_prompts(listed), self.student.with_prompts(listed))
         return have_same_files(self.base, self.student)
 
     @property
@@ -385,6 +314,10 @@ class AlignedResults:
         """Return whether this is pdmd's own metric of the subject's motion, and both sides have it."""
         is_from_option = self.student.record(metric).defined_by == "option"  # a user's --metric of the same name
         return parse_name(metric).quantity == SUBJECT_MOTION and self.both_have(metric) and not is_from_option
+
+    def may_not_apply(self, metric: str) -> bool:
+        """Return whether a metric need not suit every sample. The base's values then show which samples it suits."""
+        return self.student.record(metric).is_custom or spec(metric).needs_prompt
 
     def definition(self, metric: str) -> MetricRecord:
         """Return the record whose `scale` and `max_margin` apply: the student's, the base's, or else today's."""

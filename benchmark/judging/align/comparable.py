@@ -1,7 +1,7 @@
 """Pairs the samples of two saved results, and refuses results that did not measure the same thing.
 
-A base and a student can only be compared if they had the same prompts, seeds and size of frames (same_sampling.py), and
-were measured by the same estimators (same_measuring.py). `check_comparable` runs these checks in order.
+A base and a student can only be compared if they share prompts (prompt_lists.py), had the same seeds and size of frames
+(same_sampling.py), and were measured by the same estimators (same_measuring.py). `check_comparable` runs these checks.
 """
 
 from collections.abc import Mapping, Set
@@ -18,8 +18,9 @@ from ...samples.matching.pairing import joint_table, paired_before
 from ...samples.record import GenerationRecord
 from .aligned_results import AlignedResults
 from .pair_checks import check_formats, check_pairs, format_pairs, formats_of
+from .prompt_lists import check_lists_overlap, have_other_lists, moved_prompts, with_ids_by_text
 from .same_measuring import check_measuring
-from .same_sampling import check_averaged_formats, check_prompt_files, check_prompt_texts, check_settings
+from .same_sampling import check_averaged_formats, check_prompt_texts, check_settings
 
 
 def check_comparable(
@@ -41,16 +42,23 @@ def check_comparable(
     custom_in_base, custom_in_student = custom_names(base.result), custom_names(student.result)
     base = _without_built_in(base, custom_in_student - custom_in_base)
     student = _without_built_in(student, custom_in_base - custom_in_student)
-    results = with_same_ids(base, student)
+    lists_differ = have_other_lists(base.result, student.result)
+    if lists_differ:
+        check_lists_overlap(base, student, student.first("prompt"))
+        student = with_ids_by_text(base, student)
+        pairs = joint_table(base.samples, student.samples)
+        results = AlignedResults(base, student, pairs, moved_prompts=moved_prompts(base, student))
+    else:
+        results = with_same_ids(base, student)
 
     # Check how the samples were made. The settings are those of the whole base, before it is cut down.
     check_settings(results.base, results.student, same_noise)
     results = _limit_to_round(results)
     base, student = results.base, results.student
-    check_prompt_files(base, student, student_texts=student.first("prompt"))
-    check_prompt_texts(base, student)
+    if not lists_differ:
+        check_prompt_texts(base, student)
     check_averaged_formats(results, by_prompt)
-    check_pairs(results.pairs, (base.path, student.path), same_noise)
+    check_pairs(results.pairs, (base.path, student.path), same_noise and not lists_differ)
     check_formats(format_pairs(results.pairs, formats), (base.home, student.home))
 
     # Check how they were measured. This comes last, since samples of another size get another estimator too.
@@ -88,7 +96,7 @@ def check_planned(base: SavedResult, generation: Mapping[str, Any], texts: Mappi
     unmeasured = Result(SCHEMA_VERSION, suite, name, generation, {}, prompt_count, (), (), {})
     planned = SavedResult(folder, unmeasured, items=(), prompts=())
     check_settings(base, planned, same_noise=True)
-    check_prompt_files(base, planned, texts)
+    check_lists_overlap(base, planned, texts)
 
 
 def _limit_to_round(results: AlignedResults) -> AlignedResults:

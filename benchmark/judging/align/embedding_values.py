@@ -21,34 +21,20 @@ from ...metrics.diversity.prompts_alike import prompts_alike
 from ...metrics.diversity.seeds_alike import seeds_alike
 from ...metrics.quality.content import prompt_discrimination
 from ...metrics.quality.dinov3_likeness import likeness
-from ...metrics.table import LIKENESS, spec
-from ...results.embeddings import Embeddings
+from ...metrics.table import LIKENESS, SIMILARITY, spec
 from ...results.saved import SavedResult
-from ..corrections import Rule
+from ...results.values import values as stored_values
 from ..paired_values import PairedValues
 from .aligned_results import AlignedResults
-from .corrected_values import corrected
-from .paired_embeddings import MIN_CONTENT_PROMPTS, content_embeddings, load_embeddings
+from .paired_embeddings import MIN_CONTENT_PROMPTS, content_embeddings, judged_embeddings, load_embeddings
 
 ROUNDING = 1e-4  # tolerance for a mean that is computed twice
 
 
 def pair_content(results: AlignedResults) -> list[PairedValues]:
-    """Return the paired values of those metrics of CONTENT for which there are enough prompts or seeds.
+    """Return the paired values of those metrics of CONTENT for which there are enough prompts or seeds."""
+    base, student = content_embeddings(results)
 
-    Missing samples are skipped without a note, since the other metrics report them.
-    """
-    usable = _content_metrics(*content_embeddings(results))
-    if not results.skipped_pairs:
-        return usable
-    # Black images and the base's ruined samples were skipped. Compute the metrics with them too, to record the effect.
-    all_embeddings = content_embeddings(results, skipped=frozenset())
-    unfiltered = {values.metric: values for values in _content_metrics(*all_embeddings)}
-    note = results.note_on_skipped_pairs
-    return [corrected(unfiltered[values.metric], values, Rule.UNUSABLE_PAIRS, note) for values in usable]
-
-
-def _content_metrics(base: Embeddings, student: Embeddings) -> list[PairedValues]:
     def pair(metric: str, measure: Callable[..., np.ndarray], prompts: list[str]) -> PairedValues:
         in_base = measure([base[prompt] for prompt in prompts])
         in_student = measure([student[prompt] for prompt in prompts])
@@ -74,17 +60,19 @@ def pair_likeness(results: AlignedResults, similarity: PairedValues) -> PairedVa
 
     Raises UserError if a result's embeddings come from another run.
     """
-    base, student = load_embeddings(results.base, LIKENESS), load_embeddings(results.student, LIKENESS)
-    _check_same_run(results.base, base, similarity.ids, similarity.base)
-    _check_same_run(results.student, student, similarity.ids, similarity.student)
+    _check_same_run(results.base, similarity.ids)
+    _check_same_run(results.student, similarity.ids)
+    base, student = judged_embeddings(results, LIKENESS)
     to_base = np.array([likeness(student[prompt], base[prompt]) for prompt in similarity.ids])
     metric_spec = spec(LIKENESS)
     return replace(similarity, metric=LIKENESS, direction=metric_spec.direction, unit=metric_spec.unit, student=to_base)
 
 
-def _check_same_run(saved: SavedResult, vectors: Embeddings, ids: Sequence[str], stored: np.ndarray) -> None:
-    """Raise UserError unless a result's DINOv3 embeddings reproduce its `stored` similarities of the prompts `ids`."""
-    for prompt, value in zip(ids, stored, strict=True):
+def _check_same_run(saved: SavedResult, ids: Sequence[str]) -> None:
+    """Raise UserError unless a result's DINOv3 embeddings reproduce its stored similarities of the prompts `ids`."""
+    vectors, stored = load_embeddings(saved, LIKENESS), stored_values(saved, SIMILARITY).means
+    for prompt in ids:
+        value = stored[prompt]
         if prompt in vectors and math.isclose(likeness(vectors[prompt], vectors[prompt]), value, abs_tol=ROUNDING):
             continue
         file = saved.embeddings_file(LIKENESS)

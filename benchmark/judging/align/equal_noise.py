@@ -145,12 +145,12 @@ def _paired_clips(paired: PairedValues, results: AlignedResults) -> Iterator[Pai
     """Yield every clip whose motion is compared. So each pair comes twice, once as seen from either side."""
     prompts, metric = set(paired.ids), paired.metric
     for side, partner_side in (STUDENT, BASE), (BASE, STUDENT):
-        samples = results.samples[side]
+        samples, judged = results.samples[side], results.ledger.rows(metric)[side]
         pure_noise = newly_pure_noise(samples)
         extra_noises = extra_noise(samples) if is_grainy_model(samples) else np.zeros(len(samples.rows))
         for index, (row, partner) in enumerate(zip(samples.rows, samples.partners, strict=True)):
             has_flows = row["id"] in prompts and row[metric] and partner[metric]
-            if not has_flows or key_of(row) in results.ruined_in_base or key_of(row) in results.grainy_pairs:
+            if not has_flows or key_of(row) not in judged:
                 continue
             is_mostly_blank = _mostly_blank(row, metric) or _mostly_blank(partner, metric)
             yield PairedClip(

@@ -21,6 +21,7 @@ from ...results.schema import STATISTICS, Result
 from ...samples.frame_format import is_readable
 from ...scoring.blank_frames import GUARD_VERSION
 from ...scoring.cache import STATISTICS_VERSION
+from ...upgrade.versions import where_versions_differ
 from .aligned_results import AlignedResults
 from .comparability import Cause, compare_records
 from .rescoring import rescored
@@ -61,9 +62,18 @@ def measure_outdated_again(results: AlignedResults, options: NetworkOptions) -> 
 
 
 def _without(results: AlignedResults, measurements: tuple[str, ...], reason: str) -> AlignedResults:
-    """Return both results without these measurements. `reason` says why they could not be measured again."""
-    base, student = results.base.without(measurements), results.student.without(measurements)
-    return replace(results, base=base, student=student, other_versions=measurements, why_not_measured_again=reason)
+    """Return both results without these measurements. `reason` says why they could not be measured again.
+
+    A metric stays if its two versions give most samples the same value. The ledger then leaves out the other samples.
+    """
+    base, student, changed_where = results.base, results.student, {}
+    for name in measurements:
+        if column := where_versions_differ(name, {base.record(name).version, student.record(name).version}):
+            changed_where[name] = column
+            base = replace(base, result=base.result.with_version(name, student.record(name).version))
+    removed = tuple(name for name in measurements if name not in changed_where)
+    results = replace(results, base=base.without(removed), student=student.without(removed))
+    return replace(results, other_versions=removed, why_not_measured_again=reason, changed_where=changed_where)
 
 
 def other_versions(base: Result, student: Result) -> tuple[str, ...]:

@@ -30,7 +30,7 @@ def notes_and_background(
     results: AlignedResults, all_values: Sequence[PairedValues], grain_notes: Sequence[str]
 ) -> tuple[list[str], list[str]]:
     """Return the notes, and the lines of background. `grain_notes` say what equal_noise.py did about grainy clips."""
-    notes = list(_notes(results, all_values))
+    notes = list(_notes(results))
     background = [*grain_notes, *_background(results, all_values)]
 
     # A correction that has moved a figure far ends the background, with the uncorrected figure. Its plain note may be
@@ -42,17 +42,13 @@ def notes_and_background(
     return notes, background
 
 
-def _notes(results: AlignedResults, all_values: Sequence[PairedValues]) -> Iterator[str]:
+def _notes(results: AlignedResults) -> Iterator[str]:
     """Yield the lines that may change how the verdict is read."""
-    left_out: list[str] = []
-    for values in all_values:
-        left_out += values.left_out
-    if left_out:
-        yield f"left out: {listed(list(dict.fromkeys(left_out)), '; ')}"
-
     if _has_unpaired_prompts(results):
         yield from _count_of_prompts(results)
     yield from _notes_on_pairs(results)
+    if moved := sorted(results.moved_prompts):
+        yield f"these prompts have moved in the list, and so are compared with other seeds: {listed(moved)}"
     if note := note_on_blank_frames(results):
         yield note
 

@@ -4,7 +4,6 @@
 """
 
 from collections.abc import Set
-from itertools import chain
 
 from ...metrics.table import CONTENT
 from ...results import embeddings
@@ -16,23 +15,22 @@ MIN_CONTENT_PROMPTS = 3  # what is computed from DINOv2's embeddings compares pr
 DINOV2_METRIC = CONTENT[0]  # the metrics of CONTENT share one file of embeddings, so any of them finds it
 
 
-def content_embeddings(results: AlignedResults, skipped: Set[Key] | None = None) -> tuple[Embeddings, Embeddings]:
-    """Return DINOv2's embeddings of the base and of the student, with the same prompts in the same order.
-
-    They cover the samples that both sides can read, without the `skipped` ones. By default, those are the pairs with a
-    black image or a ruined base. Both are empty if either result has no embeddings.
-    """
+def content_embeddings(results: AlignedResults) -> tuple[Embeddings, Embeddings]:
+    """Return DINOv2's embeddings of the base and of the student, with the same prompts in the same order. Both are
+    empty if either result has no embeddings."""
     if not all(saved.embeddings_file(DINOV2_METRIC).is_file() for saved in (results.base, results.student)):
         return {}, {}
-    skipped = results.skipped_pairs if skipped is None else skipped
-    sides = []
-    for saved, readable in zip((results.base, results.student), results.readable, strict=True):
-        compared = set(map(key_of, chain.from_iterable(readable.values())))
-        not_compared = set(map(key_of, saved.items)) - compared
-        sides.append(_without(load_embeddings(saved, DINOV2_METRIC), not_compared.union(skipped)))
-    base, student = sides
+    base, student = judged_embeddings(results, DINOV2_METRIC)
     shared = [prompt for prompt in base if prompt in student]
     return {prompt: base[prompt] for prompt in shared}, {prompt: student[prompt] for prompt in shared}
+
+
+def judged_embeddings(results: AlignedResults, metric: str) -> tuple[Embeddings, Embeddings]:
+    """Return the base's and the student's embeddings for a metric, without the samples that the ledger leaves out."""
+    sides = []
+    for saved, judged in zip((results.base, results.student), results.ledger.rows(metric), strict=True):
+        sides.append(_without(load_embeddings(saved, metric), set(map(key_of, saved.items)) - judged.keys()))
+    return sides[0], sides[1]
 
 
 def _without(vectors: Embeddings, keys: Set[Key]) -> Embeddings:

@@ -7,8 +7,6 @@ Each check raises UserError for the first property that differs, such as:
 A result records these properties in its `generation`. `made` is the same record, with types.
 """
 
-from collections.abc import Mapping
-
 from ...results.saved import SavedResult
 from ...samples.frame_format import (
     FrameFormat,
@@ -22,6 +20,7 @@ from ...samples.frame_format import (
 from ...samples.matching.file_names import compact, words
 from .aligned_results import AlignedResults
 from .pair_checks import not_comparable
+from .prompt_lists import have_other_lists
 
 #: The settings that two results must share: the name in messages -> the section and the key in generation.json. A
 #: setting is skipped if one result does not record it, as with another tool's samples. The batch size is not listed,
@@ -52,6 +51,8 @@ def check_settings(base: SavedResult, student: SavedResult, same_noise: bool) ->
         in_student = student.result.generation.get(section, {}).get(key)
         if in_base is None or in_student is None:
             continue
+        if key == "n" and have_other_lists(base.result, student.result):  # the ledger has the prompts that differ
+            continue
         if key == "n":  # a benchmark with --until-decided may stop early, so compare how many prompts were planned
             in_base = base.result.made.prompts.planned or in_base
             in_student = student.result.made.prompts.planned or in_student
@@ -77,19 +78,6 @@ def _is_same_rate(base_fps: object, student_fps: object) -> bool:
 def _has_only_images(saved: SavedResult) -> bool:
     """Return whether all readable samples have a single frame."""
     return {row["frames"] for row in saved.items if is_readable(row)} == {"1"}
-
-
-def check_prompt_files(base: SavedResult, student: SavedResult, student_texts: Mapping[str, str]) -> None:
-    """Check that two files of prompts differ only in what changes no prompt, such as a comment. `student_texts` has the
-    student's prompts by id."""
-    base_checksum, student_checksum = base.result.made.prompts.sha256, student.result.made.prompts.sha256
-    if not (base_checksum and student_checksum) or base_checksum == student_checksum:  # no two files, or the same one
-        return
-    base_texts = base.first("prompt")
-    for key, text in student_texts.items():
-        if text != base_texts.get(key):
-            advice = "benchmark both models with the same --prompts"
-            raise not_comparable(f"the text of prompt {key}", base_texts.get(key, "none"), text, base, student, advice)
 
 
 def check_prompt_texts(base: SavedResult, student: SavedResult) -> None:

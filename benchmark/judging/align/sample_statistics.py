@@ -23,12 +23,12 @@ def statistic_by_prompt(
 ) -> tuple[dict[str, float], dict[str, float]]:
     """Return each prompt's mean of a column, first for the base and then for the student.
 
-    The pairs with a black image or a ruined base are skipped. With `corrects_noise`, a sample of pure noise gets the
-    worst value of sharpness and of `pictures_alike`. That is only turned off to record how much this rule changes.
+    The ledger chooses the pairs. With `corrects_noise`, a sample of pure noise gets the worst value of sharpness and of
+    `pictures_alike`. That is only turned off to record how much this rule changes.
     """
     means = []
-    for samples in results.samples:
-        is_counted = np.array([key_of(row) not in results.skipped_pairs for row in samples.rows], bool)
+    for samples, judged in zip(results.samples, results.ledger.rows(column), strict=True):
+        is_counted = np.array([key_of(row) in judged for row in samples.rows], bool)
         keys = [key_of(row) for row in compress(samples.rows, is_counted)]
         numbers = _numbers(samples, column, is_counted, corrects_noise).tolist()
         # An empty cell reads as NaN, which is outside the range ANY of finite numbers.

@@ -15,9 +15,9 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from pdmd.errors import UserError
-from pdmd.io.outputs import is_set_aside
 
 from ...results.saved import FIRST_BASELINE, SavedResult, locate, read_saved
+from ...results.seal import FIRST_RESULT, changed_files
 from ..paired_values import PairedValues
 from .aligned_results import AlignedResults
 from .comparable import check_comparable
@@ -98,32 +98,16 @@ def with_first_baseline(aligned: Aligned, student: SavedResult, options: Network
 
     `student` is the result as it was read, since pairing with the base may have renamed the samples in `aligned`.
     """
-    folder = first_of(aligned.results.base)
-    if folder is None:
+    base = aligned.results.base
+    folder = base.path.parent / FIRST_BASELINE
+    if change := changed_files(base).get(FIRST_RESULT):
+        return replace(aligned, first=f"{base.path.parent / FIRST_RESULT} {change}")
+    if not locate(folder).is_file():
         return aligned
     try:
         first = read_saved(folder)
-        recorded = aligned.results.base.result.measured.first_sha256
-        if recorded and recorded != first.samples_sha256:
-            raise UserError(f"{folder} no longer has the result that was accepted")
         # The seeds may have changed since the first baseline, if the user accepted a result with --other-noise.
         against_first = align_saved(first, student, same_noise=False, options=options)
     except UserError as error:
         return replace(aligned, first=str(error))
     return replace(aligned, first=against_first)
-
-
-def first_of(base: SavedResult) -> Path | None:
-    """Return the folder first/ beside a result, or None if the result has no first baseline.
-
-    A baseline's result.json records whether it has a first/ (`keeps_first_baseline`). If that folder has been deleted,
-    it is returned all the same, so that reading it fails and the user is told.
-    """
-    folder = base.path.parent
-    first_folder = folder / FIRST_BASELINE
-    if locate(first_folder).is_file():
-        return first_folder
-    # A replaced baseline was moved into first/ or earlier/NAME/ without its own first/, so its record no longer holds.
-    is_in_earlier = is_set_aside(folder.parent)
-    was_replaced = folder.name == FIRST_BASELINE or is_in_earlier
-    return first_folder if base.result.keeps_first_baseline and not was_replaced else None

@@ -81,11 +81,11 @@ def _check_partners(stored: StoredSignatures, gates: Gates, may_reframe: bool) -
 
 
 def _without_signatures(stored: StoredSignatures, gates: Gates) -> DamageFindings:
-    """Say that the check did not run, if the signatures should be there or if the check would probably have applied."""
+    """Say that the check did not run, if it would probably have applied."""
     results = stored.results
     has_thumbnails = results.student_samples.has("look")  # they tell whether the pairs look related
     may_apply = _has_large_samples(results) and not results.most_pairs_look_unrelated
-    if has_thumbnails and (stored.are_expected or may_apply):
+    if has_thumbnails and may_apply:
         return stored.report_missing(DAMAGED, gates, "the check for damaged samples did not run")
     return DamageFindings()
 
@@ -167,12 +167,12 @@ def with_repeats_marked(checks: Sequence[Check], main_cause: str) -> list[Check]
     The count of an artefact says it better if it has the damage's `main_cause`, most of the damaged prompts, and a
     status that is at least as bad.
     """
-    damaged = next((check for check in checks if check.name == DAMAGED), None)
+    damaged = next((check for check in checks if check.name == DAMAGED and not check.since_first), None)
     if not (damaged and damaged.count and main_cause):
         return list(checks)
     prompts = set(damaged.count.prompts)
     for other in checks:
-        if other.count and other.count.notable and other.count.fault.cause == main_cause:
+        if other.count and other.count.notable and other.count.fault.cause == main_cause and not other.since_first:
             has_most_prompts = len(prompts.intersection(other.count.prompts)) > len(prompts) / 2
             if has_most_prompts and not is_worse(damaged.status, than=other.status):
                 return [replace(check, is_repeat=True) if check is damaged else check for check in checks]

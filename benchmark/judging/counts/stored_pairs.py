@@ -10,15 +10,12 @@ from typing import NamedTuple
 
 import numpy as np
 
-from pdmd.io.files import is_pointer
-
 from ...artefacts.detectors import ItemRow
 from ...artefacts.signature import Signature
 from ...results import signatures
 from ...samples.black import is_black
 from ..align.aligned_results import AlignedResults, ReadSignature
-from ..checks import UNDECIDED, Caveat
-from ..evidence import Check, LostPart
+from ..checks import Caveat
 from ..gate_files import Gates
 from .damage import DamageFindings, have_same_grid
 
@@ -71,40 +68,15 @@ class StoredSignatures:
         base_key, student_key = (signatures.INPUT + row.get("sha256", "") for row in (base_row, student_row))
         return self.read_base(base_key), self.read_student(student_key)
 
-    @property
-    def are_expected(self) -> bool:
-        """Whether both results should have their signatures.
-
-        They need not if either never had any. Nor need they if both were archived without them, as the results in
-        reports/real are, unless the base is a project's baseline, which always has to keep its signatures.
-        """
-        sides = self.results.base, self.results.student
-        if not all(saved.had_signatures for saved in sides):
-            return False
-        has_a_file = any(saved.path.with_name(signatures.FILE).is_file() for saved in sides)
-        return has_a_file or self.results.base.result.is_baseline
-
     def report_missing(self, fault_name: str, gates: Gates, consequence: str) -> DamageFindings:
-        """Return findings that say which side lacks its signatures, and so why a fault was not checked.
+        """Return a caveat that says which side lacks its signatures, and so why a fault was not checked.
 
-        `consequence` begins the message, such as "the first frames were not checked". If the signatures `are_expected`,
-        the message is a check that rules out a pass, and otherwise only a caveat. Nothing is reported if the gates
-        allow the fault anyway, or if the first pair has both its signatures.
+        `consequence` begins the message, such as "the first frames were not checked". Nothing is reported if the gates
+        allow the fault anyway, or if the first pair has both its signatures. If a result has lost its signatures, its
+        seal rules out a pass.
         """
         in_base, in_student = self.of_samples(*self.results.paired_rows[0])
         if gates.allows(fault_name) or (in_base and in_student):
             return DamageFindings()
-        side, saved = ("student", self.results.student) if in_base else ("base", self.results.base)
-        cause = f"the {side} lacks {signatures.FILE}"
-        if not self.are_expected:
-            return DamageFindings(caveats=(Caveat(consequence, f"{cause}; measure it again"),))
-
-        file = saved.path.with_name(signatures.FILE)
-        remedy = f"commit {signatures.FILE} with the {side}'s other files, or measure the {side} again"
-        if is_pointer(file):
-            cause, remedy = f"the {side}'s {signatures.FILE} is only a Git LFS pointer", "run git lfs pull"
-        elif file.is_file():
-            cause = f"the {side}'s {signatures.FILE} is of other samples"
-        advice = f'{remedy}; to do without this check, write allow = ["{fault_name}"] in a gates file'
-        check = Check(fault_name, UNDECIDED, f"{consequence}, since {cause}", evidence=LostPart(advice))
-        return DamageFindings((check,))
+        cause = f"the {'student' if in_base else 'base'} lacks {signatures.FILE}; measure it again"
+        return DamageFindings(caveats=(Caveat(consequence, cause),))

@@ -123,9 +123,8 @@ class Student(Model):
     @property
     def has_uncompared_samples(self) -> bool:
         """Whether the comparison has left out any sample. The means of the two results still count such a sample."""
-        aligned = self.comparison.results
-        compared = len(aligned.paired_rows) - len(aligned.skipped_pairs.union(aligned.grainy_pairs))
-        return compared < max(len(aligned.base.items), len(aligned.student.items))
+        ledger, results = self.comparison.ledger, self.comparison.results
+        return bool(ledger.gaps) or len(ledger.entries) < max(len(results.base.items), len(results.student.items))
 
     @property
     def has_failed(self) -> bool:

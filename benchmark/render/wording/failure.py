@@ -85,7 +85,7 @@ def failure_of(check: Check, comparison: Comparison) -> Failure:
     """Return the record of one of a comparison's failed checks."""
     failure = diagnose(check.name, comparison.results.student.result)
     if check.count:
-        return replace(failure, diagnosis=check.count.fault.diagnosis, own_advice=check.count.fault.advice)
+        return replace(failure, diagnosis=check.count.fault.diagnosis, own_advice=check.count.advice)
     if check is comparison.speed_gate:
         return replace(failure, is_speed=True)
     change, doubt = change_of(check, comparison), comparison.subject_doubt

@@ -12,15 +12,14 @@ If both are about the same metric, the headline says it once. A pass has no caus
 from dataclasses import dataclass
 from enum import Enum
 
-from pdmd.errors import listed
-
-from ...artefacts.faults import BLANK, MISSING
+from ...artefacts.faults import BLANK
 from ...judging.change_records import CameraRole, Change
 from ...judging.checks import FAILED, PASSED, UNDECIDED, word
 from ...judging.comparison import Comparison
 from ...judging.evidence import Basis, Check, MissingSamples, UnmeasuredGate
+from ...judging.unjudged_samples import caveats_on_ledger
 from ...metrics.table import FLOW, PICTURES_ALIKE, SHARPNESS, SUBJECT_MOTION, parse_name
-from ...samples.frame_format import is_readable
+from ...suites import DIVERSITY
 from .causes import (
     baseline_suffix,
     cause_of,
@@ -84,6 +83,8 @@ def headline_of(comparison: Comparison) -> Headline:
     scope = f" after {comparison.round}" if comparison.round and comparison.round.until_decided else ""
     if results.is_over_seeds:  # the intervals then say nothing about other prompts
         scope = f" on these {len(results.shared_seeds)} prompts"
+    if comparison.passed and comparison.suite == DIVERSITY.name and not results.has_seeds:
+        scope = f" on quality alone{scope}"  # one seed shows nothing about diversity
     if comparison.passed:
         return _headline_of_pass(comparison, scope)
     if cause is None:
@@ -173,7 +174,7 @@ def _suite_answer(comparison: Comparison, cause: Check) -> tuple[str, _News]:
 
 
 def _headline_of_pass(comparison: Comparison, scope: str) -> Headline:
-    """Return a headline with one figure and at most one doubt. Unreadable files may add a second doubt."""
+    """Return a headline with one figure and at most one doubt. Samples that were not judged add a second doubt."""
     results, quoted = comparison.results, _change_to_quote(comparison)
     finding = kept_words(quoted) if quoted else ""
     if results.is_unchanged:
@@ -194,12 +195,9 @@ def _headline_of_pass(comparison: Comparison, scope: str) -> Headline:
     ]
     shown = [doubt for doubt in doubts if doubt][:1]
 
-    # Unreadable files are always named, even if they are too few for the count of missing samples.
-    rows = results.student.items
-    unreadable = [row["file"] for row in rows if not is_readable(row)]
-    if unreadable and MISSING not in comparison.statuses:
-        shown.insert(0, f"{len(unreadable)} of {len(rows)} {results.sample_noun} cannot be read ({listed(unreadable)})")
-    return Headline(PASSED, scope, finding, ", and ".join(shown))
+    # The samples that were not judged are always counted, even if they are within the limit.
+    gaps = [caveat.claim for caveat in caveats_on_ledger(comparison.ledger, results)]
+    return Headline(PASSED, scope, finding, ", and ".join(dict.fromkeys(gaps + shown)))
 
 
 def _change_to_quote(comparison: Comparison) -> Change | None:

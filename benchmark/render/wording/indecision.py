@@ -127,7 +127,7 @@ def _own_advice(comparison: Comparison) -> str:
     advice = [check.evidence.advice for check in comparison.checks if isinstance(check.evidence, NotJudged)]
     if comparison.results.format_mismatches:
         advice.append(f"to include the pairs that were left out, {comparison.results.format_advice}")
-    advice += [check.count.fault.advice for check in blocking_checks(comparison) if check.count]
+    advice += [check.count.advice for check in blocking_checks(comparison) if check.count]
     return next(filter(None, advice), "")
 
 
