@@ -199,6 +199,7 @@ def apply_rules(aligned: Aligned, gates: Gates, rules: Rules, first: Comparison 
         same_files=results.same_files,
         results=results,
         ledger=case.ledger,
+        corrections=tuple((values.metric, step) for values in aligned.values for step in values.corrections),
         coverage=coverage_of(results),
         speedup=timing,
         distance=distance_to_base(results),

@@ -19,6 +19,7 @@ from .align.aligned_results import AlignedResults
 from .align.ledger import Ledger
 from .change_records import CameraChange, Change, SubjectDoubt, ToneChange
 from .checks import FAILED, NOT_MEASURED, UNDECIDED, Caveat, CheckedResult
+from .corrections import Correction
 from .distributions import Coverage
 from .evidence import ArtefactCount, Check, Count, LostPart, MeasuredGate, NotJudged, Outcome, SpeedGate
 from .preference import Preference
@@ -46,6 +47,7 @@ class Comparison(CheckedResult[Check]):
     changes: tuple[Change, ...]
     results: AlignedResults
     ledger: Ledger
+    corrections: tuple[tuple[str, Correction], ...] = ()  # what has changed the stored values, each with its metric
     summary: tuple[str, ...] = ()  # the outcome in words, then each metric's
     #: The comparison with the first baseline that was ever accepted, if that is not the base. It reveals a series of
     #: small losses. Its checks are among this comparison's `checks` too, marked as `since_first`.

@@ -40,6 +40,8 @@ class Correction:
     note           a line that tells the user so
     prompts        the prompts whose values it has changed or left out
     before, after  the student's shares of the base's value; empty if the base has nothing to lose
+
+    `values_before` and `values_after` have the base's and the student's value of every prompt, by its id.
     """
 
     rule: Rule
@@ -47,3 +49,5 @@ class Correction:
     prompts: frozenset[str]
     before: Shares
     after: Shares
+    values_before: Mapping[str, tuple[float, float]]
+    values_after: Mapping[str, tuple[float, float]]

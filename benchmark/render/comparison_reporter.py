@@ -12,6 +12,7 @@ from . import text
 from .formats.findings import Findings
 from .formats.reporter import Medium, Reporter
 from .page.report_page import page
+from .record.adjustments import corrections_record, unjudged_record
 from .record.report import Report, report_of_comparison
 from .wording.headline import headline_of
 from .wording.next_step import next_step
@@ -84,6 +85,8 @@ class ComparisonReporter(Reporter[Comparison]):
             "titles": {name: title(name) for name in (*comparison.scales, *comparison.statuses)},
             "answer": headline.finding or str(headline),
             **_as_json(comparison),
+            "not_judged": unjudged_record(comparison),
+            "corrections": corrections_record(comparison),
         }
         if comparison.round:
             record["round"] = _as_json(comparison.round) | {"error_share": comparison.round.error_share}

@@ -3,13 +3,16 @@
     If a job exits with 0, the same job also does so in an empty output folder, with the whole baseline and without
     --until-decided.
 
-Each test draws a seeded history of edits, upgrades, kills, acceptances and damaged files, and runs a job after each
-step. A job takes a third of a second, so the steps are shuffled like a deck, which brings each kind into each history.
+Each test draws a seeded history of edits, upgrades, kills, acceptances, copies and damaged files, and runs a job after
+each step. A job takes a third of a second, so the steps are shuffled like a deck, which brings each kind into each
+history.
 PDMD_HISTORIES sets the number of long histories.
 """
 
 import os
 import shutil
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
 from random import Random
@@ -65,9 +68,10 @@ class History:
 
     def play(self, decks: int) -> None:
         steps = [self.upgrade_a_library, self.kill_a_job, self.accept, self.harm_the_baseline, self.harm_the_output]
+        steps += [self.copy_the_folder, self.change_the_dates]
         if self.checkout.model == FUNCTION:
             steps += [self.edit_the_model, self.break_an_import, self.damage_some_prompts] * 2
-            steps += [self.cancel_a_job_and_change_the_model]
+            steps += [self.cancel_a_job_and_change_the_model, self.edit_the_prompts]
         steps += [self.undo_the_change] * 3
         for _ in range(decks):
             for step in self.rng.sample(steps, len(steps)):
@@ -152,6 +156,38 @@ class History:
                 self.check(self.rng.choice([job, Job(compare=(*ACCEPT, ALLOW_UNDECIDED))]))
                 shutil.rmtree(self.kept / "baseline")
                 shutil.copytree(self.whole, self.kept / "baseline")
+
+    def copy_the_folder(self) -> None:
+        """The runner restores its folder from a cache, which writes each file anew."""
+        with self.keeping_the_verdict():
+            moved = self.kept.rename(self.kept.with_name("cached"))
+            shutil.copytree(moved, self.kept, copy_function=shutil.copyfile)
+            shutil.rmtree(moved)
+
+    def change_the_dates(self) -> None:
+        with self.keeping_the_verdict():
+            for path in sorted(self.kept.rglob("*")):
+                date = self.rng.uniform(1e9, 2e9)
+                os.utime(path, (date, date))
+
+    @contextmanager
+    def keeping_the_verdict(self) -> Iterator[None]:
+        """What the block does must not change the verdict on the result that the last job has left."""
+        job = Job(compare=(), skips_bench=True)
+        before = run(job, self.checkout, self.kept)
+        yield
+        assert run(job, self.checkout, self.kept) == before
+        self.check(self.any_job())
+
+    def edit_the_prompts(self) -> None:
+        """One prompt of so few is beyond the limit, so not even a sound model passes on the others."""
+        numbers = list(self.released.numbers)
+        place = self.rng.randrange(PROMPTS)
+        numbers[place : place + self.rng.choice([0, 1])] = self.rng.choice([[PROMPTS], [PROMPTS, PROMPTS + 1]])
+        self.checkout = replace(self.released, numbers=tuple(numbers))
+        job = self.any_job()
+        assert self.check(replace(job, bench=without(job.bench, ALLOW_UNDECIDED)))[-1] == 1
+        self.checkout = self.released
 
     def harm_the_output(self) -> None:
         harm(self.kept / "out" / self.checkout.model / self.rng.choice(OUTPUT_FILES), self.rng.choice(HARMS))

@@ -76,6 +76,7 @@ class Checkout:
     upgrades          the library and the version of each upgrade so far
     has_library_bug   whether the latest upgrade turns all clips but the first black
     prompt_line       what the file of prompts has for each number
+    numbers           the numbers in that file, in their order
     """
 
     model: str = FUNCTION
@@ -87,11 +88,12 @@ class Checkout:
     upgrades: tuple[tuple[str, str], ...] = ()
     has_library_bug: bool = False
     prompt_line: str = "scene {}"
+    numbers: tuple[int, ...] = tuple(range(PROMPTS))
 
     def write(self, folder: Path) -> None:
         folder.mkdir(exist_ok=True)
         (folder / "prompts.txt").write_text(
-            "".join(self.prompt_line.format(number) + "\n" for number in range(PROMPTS))
+            "".join(self.prompt_line.format(number) + "\n" for number in self.numbers)
         )
         (folder / "gates.toml").write_text("[gate.sharpness]\nmargin = 0.1\n")
         (folder / "mine.py").write_text(MODEL.format(speed=self.speed))
@@ -105,11 +107,13 @@ class Job:
     """A job either judges in its benchmark, or has a second step that compares, whatever has become of the first. The
     last step gives the job's exit code.
 
-    compare  the options of that second step; None if the job has only one
+    compare      the options of that second step; None if the job has only one
+    skips_bench  whether the job only compares what an earlier job has measured
     """
 
     bench: tuple[str, ...] = ()
     compare: tuple[str, ...] | None = None
+    skips_bench: bool = False
 
     def commands(self, model: str) -> list[list[str]]:
         bench = ["bench", "--suite=motion", "--out=out", "--quiet", *self.bench]
@@ -119,7 +123,8 @@ class Job:
             bench += [f"--model={model}", "--steps=2", f"--limit={PROMPTS}", "--batch-size=4"]
         if self.compare is None:
             return [[*bench, "--base=baseline"]]
-        return [bench, ["compare", "baseline", f"out/{model}", "--quiet", *self.compare]]
+        compare = ["compare", "baseline", f"out/{model}", "--quiet", *self.compare]
+        return [compare] if self.skips_bench else [bench, compare]
 
 
 def run(

@@ -11,7 +11,7 @@ The answer is JUDGE if both sides have values that were measured in the same way
     CANNOT_JUDGE   NO_VALUES        an optional gate is skipped, usually with the `reason` as a caveat
 
 A required gate is never skipped (gate_fit.py). Even after a skipped gate, a pass is ruled out if values are lost
-(not_judged.py), or if a network could not be had and was not waived (lacking_networks.py).
+(changed_results.py), or if a network could not be had and was not waived (lacking_networks.py).
 """
 
 from dataclasses import dataclass

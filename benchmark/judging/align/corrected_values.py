@@ -28,10 +28,11 @@ ON_FLOOR = "a clip or a subject that nearly stands still counts with the least v
 
 def corrected(before: PairedValues, after: PairedValues, rule: Rule, note: str) -> PairedValues:
     """Return the values `after` a rule, with a record of the correction if the rule has touched any prompt."""
-    prompts = _touched_prompts(before, after)
-    if not prompts:
+    old, new = _by_prompt(before), _by_prompt(after)
+    touched = frozenset(key for key in old if key not in new or any(map(_differ, old[key], new[key])))
+    if not touched:
         return after
-    correction = Correction(rule, note, prompts, shares_of(before), shares_of(after))
+    correction = Correction(rule, note, touched, shares_of(before), shares_of(after), old, new)
     return replace(after, corrections=(*before.corrections, correction))
 
 
@@ -48,16 +49,11 @@ def shares_of(values: PairedValues) -> Shares:
     return shares
 
 
-def _touched_prompts(before: PairedValues, after: PairedValues) -> frozenset[str]:
-    """Return the prompts that `after` lacks, or whose values on the metric's scale have changed."""
-    old, new = before.losses, after.losses  # their `first` and `second` are the two models' values, with any floor
-    index_after = {prompt: index for index, prompt in enumerate(after.ids)}
-    touched = set()
-    for prompt, first, second in zip(before.ids, old.first, old.second, strict=True):
-        index = index_after.get(prompt)
-        if index is None or _differ(first, new.first[index]) or _differ(second, new.second[index]):
-            touched.add(prompt)
-    return frozenset(touched)
+def _by_prompt(values: PairedValues) -> dict[str, tuple[float, float]]:
+    """Return the base's and the student's value of each prompt as its scale gets them, that is, with any floor."""
+    scale = values.losses
+    base, student = (scale.first, scale.second) if values.direction == "higher" else (scale.second, scale.first)
+    return dict(zip(values.ids, zip(base.tolist(), student.tolist(), strict=True), strict=True))
 
 
 def _differ(old: float, new: float) -> bool:

@@ -4,7 +4,8 @@ For example, a baseline was measured with version 1 of `sharpness`, and today's 
 samples then get version 2 as well (rescoring.py). The baseline's files stay as they are.
 
 That needs all of the result's samples, unchanged, and the same networks. Without them, the metric is taken out of both
-results, and judging/not_judged.py keeps the student from passing.
+results, and judging/not_judged.py keeps the student from passing. The exception is a new version that changes only
+some samples' values, and marks these samples.
 
 A "measurement" is a metric, or STATISTICS: the columns of items.csv from which artefacts are counted.
 """

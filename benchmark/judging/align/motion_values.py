@@ -32,14 +32,15 @@ def with_motion_corrected(
     for values in stored:
         values = replace(values, same_files=results.same_files)
         if values.is_flow:
-            values = _without_slow_drift(_with_measured_means(values), results)
+            measured, values = values, _without_slow_drift(values, results)
             if not results.base.result.is_toy_world:  # its clips have no grain
                 values, grain_notes = under_equal_noise(values, results)
+            values = _with_measured_means(values, measured.of_prompts(values.ids))
             all_values.append(corrected(values, replace(values, has_floor=True), Rule.FLOOR, ON_FLOOR))
         elif values.quantity == "steadiness":
             all_values.append(_without_slow_drift(values, results))
         elif results.is_subject_motion(values.metric):
-            subjects = compared_subject_motion(_with_measured_means(values), results)
+            subjects = compared_subject_motion(_with_measured_means(values, values), results)
             if subjects:
                 all_values.append(subjects)
         else:
@@ -47,11 +48,11 @@ def with_motion_corrected(
     return all_values, grain_notes
 
 
-def _with_measured_means(values: PairedValues) -> PairedValues:
-    """Return the values with both sides' present means recorded, before a correction adjusts one side to the other."""
-    if not values.ids:
+def _with_measured_means(values: PairedValues, measured: PairedValues) -> PairedValues:
+    """Return the values with both sides' `measured` means, from before a correction adjusts one side to the other."""
+    if not measured.ids:
         return values
-    return replace(values, measured_means=(float(values.base.mean()), float(values.student.mean())))
+    return replace(values, measured_means=(float(measured.base.mean()), float(measured.student.mean())))
 
 
 def _without_slow_drift(values: PairedValues, results: AlignedResults) -> PairedValues:

@@ -1,4 +1,4 @@
-"""Reads the signatures of paired samples for the checks of damage, and reports a result that lacks its signatures.
+"""Reads the signatures of paired samples for the checks of damage, and says if a result lacks its signatures.
 
 Each result keeps its signatures in one file next to its result.json. A sample's signature is stored under the sample's
 SHA-256. In image-to-video, the signature of its input image is stored under the same hash with a prefix.

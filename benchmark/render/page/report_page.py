@@ -15,6 +15,7 @@ from markupsafe import Markup
 from ...judging.checks import FAILED, UNDECIDED
 from ..formats import markup
 from ..formats.embedded_media import MEDIA_BYTES
+from ..record.adjustments import corrections_table, unjudged_table
 from ..record.models import Student
 from ..record.report import Report
 from ..record.rows import HEAD
@@ -71,6 +72,8 @@ def page(report: Report, folder: Path) -> str:
         decays=[decay for decay in decays if decay],
         row_head=HEAD,
         forest=forest,
+        unjudged_table=unjudged_table,
+        corrections_table=corrections_table,
         tables=[prompt_table(order) for order in orders],
         featured=featured,
         prompts=prompts,

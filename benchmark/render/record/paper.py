@@ -28,10 +28,18 @@ def note_on_lacking_metrics(result: Result) -> str:
     Return "" if all of the paper's metrics in this suite ran.
     """
     lacking = _lacking_metrics(result)
-    if not lacking:
-        return ""
-    by_raft = " by RAFT" if "raft" in _networks(lacking) else ""
-    return f"The paper's {' and '.join(map(title, lacking))}{by_raft} did not run. {how_to_run(result)}"
+    return f"The {_did_not_run(lacking)}. {how_to_run(result)}" if lacking else ""
+
+
+def lines_on_lacking_metrics(result: Result) -> list[str]:
+    """Return a line for the screen on the paper's metrics that did not run, even by the user's choice, or no line."""
+    lacking = _lacking_metrics(result, "waived")
+    return [f"the {_did_not_run(lacking)}"] if lacking else []
+
+
+def _did_not_run(metrics: Sequence[str]) -> str:
+    by_raft = " by RAFT" if "raft" in _networks(metrics) else ""
+    return f"paper's {' and '.join(map(title, metrics))}{by_raft} did not run"
 
 
 def how_to_run(result: Result) -> str:
@@ -44,9 +52,10 @@ def how_to_run(result: Result) -> str:
     return f"{instruction} --fetch to measure with {' and '.join(map(with_size, networks))}."
 
 
-def _lacking_metrics(result: Result) -> list[str]:
+def _lacking_metrics(result: Result, *further_statuses: str) -> list[str]:
     """Return the paper's metrics that did not run, for want of their networks or because DIS measured them."""
-    without_network = [name for name in STAND_INS if result.record(name).status in ("not asked", "unavailable")]
+    statuses = "not asked", "unavailable", *further_statuses
+    without_network = [name for name in STAND_INS if result.record(name).status in statuses]
     return [name for name in STAND_INS if result.metric(name_by_dis(name)) or name in without_network]
 
 

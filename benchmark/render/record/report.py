@@ -21,7 +21,7 @@ from ..wording.remarks import reservations
 from ..wording.summary import further_findings
 from .artefacts import artefacts_of, lines_on_artefacts, lines_on_ruined_clips
 from .models import Model, SameSeedValue, Student, student_of
-from .paper import note_on_lacking_metrics
+from .paper import lines_on_lacking_metrics, note_on_lacking_metrics
 from .ranking import against_undistilled, ranking_of
 from .results import blank_notes, samples_not_in_means, summary
 from .rows import NO_CLEAR_LOSS
@@ -130,7 +130,7 @@ def _report(models: Sequence[Model]) -> Report:
         table=table,
         screen_tables=screen_tables,
         legend=_legend(featured),
-        notes=_notes(base, students, featured),
+        notes=_notes(base, students, featured) + lines_on_lacking_metrics(base.saved.result),
         next_step=next_step,
         link=link,
         artefact_table=table_of_artefacts(models),

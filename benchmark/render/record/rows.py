@@ -113,12 +113,14 @@ def _figure_row(change: Change, figure: Figure, comparison: Comparison) -> Row:
         title_parts.append(BASIS_TITLES[figure.basis])
     elif change.scale == Ratio.name and change.metric in user_metrics_of(comparison.results.student.result):
         title_parts.append("geometric mean")  # other tables have the arithmetic mean of a user's metric
-    lacks_prompts = figure.n > 0 and figure.n != prompt_count(comparison)
-    if lacks_prompts:
-        title_parts.append(counted(figure.n, "prompts" if comparison.has_prompts else "groups"))
 
+    # The measured means include the prompts in which nothing moves, which the figure and its own means leave out.
     means, are_corrected = _means_to_show(change, figure)
-    if are_corrected and not lacks_prompts:  # a title with fewer prompts explains the other means already
+    n = change.n if means and change.measured_means and not are_corrected else figure.n
+    if 0 < n != prompt_count(comparison):
+        units = "prompts" if comparison.has_prompts else "groups"
+        title_parts.append(counted(n, f"moving {units}" if n < change.n else units))
+    if are_corrected:
         title_parts.append("corrected")
 
     row = Row(", ".join(title_parts), change.metric, means, change.scale, figure.change, figure.interval)
