@@ -92,9 +92,7 @@ class Checkout:
 
     def write(self, folder: Path) -> None:
         folder.mkdir(exist_ok=True)
-        (folder / "prompts.txt").write_text(
-            "".join(self.prompt_line.format(number) + "\n" for number in self.numbers)
-        )
+        (folder / "prompts.txt").write_text("".join(self.prompt_line.format(number) + "\n" for number in self.numbers))
         (folder / "gates.toml").write_text("[gate.sharpness]\nmargin = 0.1\n")
         (folder / "mine.py").write_text(MODEL.format(speed=self.speed))
         channel_order = -1 if self.swaps_colours else 1

@@ -47,7 +47,9 @@ def test_a_result_stays_stale_between_finding_and_loading_its_model(cli, monkeyp
     command = "bench", "--model=pans", "--steps=1", "--limit=1", "--out=out"
     assert cli(*command) == 0
     marks, make_requests = [], bench._requests
-    monkeypatch.setattr(bench, "_requests", lambda *given: (marks.extend(Path().glob("out/*/stale.txt")), make_requests(*given))[1])
+    monkeypatch.setattr(
+        bench, "_requests", lambda *given: (marks.extend(Path().glob("out/*/stale.txt")), make_requests(*given))[1]
+    )
     assert cli(*command, "--prompts=no-such-file.txt") == 2
     assert marks == [Path("out/pans/stale.txt")]
     assert not marks[0].exists()  # a mistake in the command leaves no mark

@@ -22,7 +22,11 @@ from tests.support.panning_clips import pan, picture
 pytestmark = pytest.mark.integration
 
 CLIPS, LIMIT, FRAMES = 40, 2, 6
-NAMES = [colour + animal for colour in "red old big wet".split() for animal in "fox dog cat owl bee elk ant hen cow pig".split()]
+NAMES = [
+    colour + animal
+    for colour in "red old big wet".split()
+    for animal in "fox dog cat owl bee elk ant hen cow pig".split()
+]
 
 
 def noise(scene: int) -> np.ndarray:
@@ -151,7 +155,10 @@ def test_a_reader_can_recount_what_was_left_out_and_corrected(compare: Compare) 
     assert record["not_judged"]["of"] == CLIPS
     assert all(label in page for label in causes.values())
 
-    stored = [read_saved(side.path).cells("optical_flow_dis") for side in (comparison.results.base, comparison.results.student)]
+    stored = [
+        read_saved(side.path).cells("optical_flow_dis")
+        for side in (comparison.results.base, comparison.results.student)
+    ]
     left_out = next(step for step in record["corrections"] if step["metric"] == "optical_flow_dis")
     [prompt] = left_out["prompts"]
     assert (prompt["before"], prompt["after"]) == ([float(cells["redfox.mp4"]) for cells in stored], None)
@@ -179,7 +186,9 @@ def diversity(random_weights, tmp_path) -> Compare:
     return lambda: pdmd.compare(tmp_path / "base", tmp_path / "student", **settings)
 
 
-@pytest.mark.parametrize("ruin", [lambda image: 0 * image + 128, lambda image: 0 * image, lambda _: 128 + 90 * noise(0)[0]])
+@pytest.mark.parametrize(
+    "ruin", [lambda image: 0 * image + 128, lambda image: 0 * image, lambda _: 128 + 90 * noise(0)[0]]
+)
 def test_a_ruined_image_of_the_base_costs_only_its_pair(ruin: Callable, diversity: Compare, tmp_path) -> None:
     def first_prompt(comparison: Comparison) -> tuple[float, float]:
         change = next(prompt for prompt in comparison.compared["lpips"].prompts if NAMES[0] in prompt.base_file)
@@ -241,7 +250,9 @@ def test_a_prompt_in_only_one_list_is_one_more_cause(lines: list[str], gaps: int
     comparison = pdmd.compare(tmp_path / "baseline", result, quiet=True)
     assert [gap.cause for gap in comparison.ledger.gaps] == [Cause.NOT_LISTED] * gaps
     assert comparison.verdict == verdict
-    assert all(entry.base["prompt"] == entry.student["prompt"] for entry in comparison.ledger.entries if not entry.cause)
+    assert all(
+        entry.base["prompt"] == entry.student["prompt"] for entry in comparison.ledger.entries if not entry.cause
+    )
     if verdict == "undecided":
         assert all(words in next_step(comparison).text for words in ("pdmd bench", "pdmd compare", "--accept"))
         assert cli("compare", tmp_path / "baseline", result, "--accept", "--allow-undecided", "--reason=prompts") == 0

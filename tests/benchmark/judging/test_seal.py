@@ -116,7 +116,10 @@ def test_files_that_were_left_out_are_not_new(tmp_path, monkeypatch, cli) -> Non
 
 def test_black_bars_do_not_change_the_sharpness() -> None:
     soft = [cv2.GaussianBlur(frame, (0, 0), 1).clip(30) for frame in pan(0)]
-    plain, letterboxed = SampleView("", soft, None), SampleView("", np.pad(soft, [(0, 0), (12, 12), (0, 0), (0, 0)]), None)
+    plain, letterboxed = (
+        SampleView("", soft, None),
+        SampleView("", np.pad(soft, [(0, 0), (12, 12), (0, 0), (0, 0)]), None),
+    )
     assert sharpness(letterboxed) == sharpness(plain)
     assert (HAS_BARS in letterboxed.facts, HAS_BARS in plain.facts) == (True, False)
 
