@@ -104,6 +104,11 @@ def changed_files(saved: SavedResult) -> dict[str, str]:
     return changes
 
 
+def has_first(saved: SavedResult) -> bool:
+    """Return whether a result keeps a first baseline beside it, or should."""
+    return (saved.path.parent / FIRST_RESULT).is_file() or FIRST_RESULT in changed_files(saved)
+
+
 def changed_samples(saved: SavedResult) -> Iterator[str]:
     """Yield the samples that were overwritten or added after a result was measured.
 

@@ -30,12 +30,12 @@ from ...features.weights_sources import SOURCES
 from ...features.without import waived_networks
 from ...judge import NO_GATES
 from ...judging.align.estimators import flow_of, networks_behind, networks_to_match
-from ...judging.align.values import first_of
 from ...judging.gate_files import Gates, extended, required_metrics
 from ...metrics.table import MISSING_REASON_FROM, parse_name
 from ...results import schema
 from ...results.judging import custom_names
 from ...results.saved import SavedResult, is_result, locate, read_saved, saved_in
+from ...results.seal import has_first
 from ...results.stored_user_metrics import user_metrics_of
 from ...samples.folder import Folder, read_folders, suite_for_folders
 from ...samples.manifest import MANIFEST, MANIFEST_FILE
@@ -256,8 +256,8 @@ def _outdated_results(
     if base and student and not outdated:
         is_unlike_base = _has_other_weights(base, student, gates, without) or _was_read_differently(base, student)
         outdated = [paths[-1]] if is_unlike_base else []
-    # A result stays if its samples are gone, or if it is a baseline that keeps an older one beside it (`first_of`).
-    return [path for path in outdated if _has_samples(saved[path]) and not first_of(saved[path])]
+    # A result stays if its samples are gone, or if it is a baseline that keeps an older one beside it.
+    return [path for path in outdated if _has_samples(saved[path]) and not has_first(saved[path])]
 
 
 def _has_other_weights(base: SavedResult, student: SavedResult, gates: Gates | None, without: Sequence[str]) -> bool:

@@ -29,7 +29,7 @@ ON_FLOOR = "a clip or a subject that nearly stands still counts with the least v
 def corrected(before: PairedValues, after: PairedValues, rule: Rule, note: str) -> PairedValues:
     """Return the values `after` a rule, with a record of the correction if the rule has touched any prompt."""
     old, new = _by_prompt(before), _by_prompt(after)
-    touched = frozenset(key for key in old if key not in new or any(map(_differ, old[key], new[key])))
+    touched = frozenset(key for key in old if key not in new or _differ(old[key], new[key]))
     if not touched:
         return after
     correction = Correction(rule, note, touched, shares_of(before), shares_of(after), old, new)
@@ -56,8 +56,8 @@ def _by_prompt(values: PairedValues) -> dict[str, tuple[float, float]]:
     return dict(zip(values.ids, zip(base.tolist(), student.tolist(), strict=True), strict=True))
 
 
-def _differ(old: float, new: float) -> bool:
-    return not math.isclose(old, new, rel_tol=ROUNDING)
+def _differ(old: Sequence[float], new: Sequence[float]) -> bool:
+    return not all(math.isclose(a, b, rel_tol=ROUNDING) for a, b in zip(old, new, strict=True))
 
 
 def uncorrected_figures(all_values: Sequence[PairedValues]) -> dict[str, list[str]]:

@@ -87,7 +87,7 @@ class Entry:
         return self.student["file"] if self.student else ""
 
     def is_used_by(self, metric: str) -> bool:
-        """Return whether one of pdmd's own metrics uses the pair. The metric "" stands for counts and users' metrics."""
+        """Return whether a built-in metric uses the pair. The metric "" stands for counts and users' metrics."""
         match self.cause:
             case None | Cause.SHORT:
                 return True

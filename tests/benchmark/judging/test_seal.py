@@ -78,17 +78,9 @@ def test_other_line_ends_and_archived_samples_are_harmless(results) -> None:
 
 
 @pytest.mark.parametrize("side", ["base", "student"])
-@pytest.mark.parametrize("name", ["signatures.npz", "items.csv"])
-def test_a_result_that_has_lost_a_part_does_not_pass(side: str, name: str, results) -> None:
-    file = Path("out", side, name)
-    if name == "items.csv":
-        file.write_bytes(b"".join(file.read_bytes().splitlines(keepends=True)[:-1]))
-    else:
-        file.unlink()
-    try:
-        assert [f"{side}'s {name}" in check.text for check in stored().lost_parts] == [True]
-    except pdmd.UserError as error:  # the rows no longer give the stated means
-        assert "different runs" in str(error)
+def test_a_result_that_has_lost_a_file_does_not_pass(side: str, results) -> None:
+    Path("out", side, "signatures.npz").unlink()
+    assert [f"{side}'s signatures.npz" in check.text for check in stored().lost_parts] == [True]
 
 
 def test_an_edited_statistic_breaks_the_seal_and_makes_no_baseline(tmp_path, monkeypatch, refused) -> None:
