@@ -41,7 +41,6 @@ ADVICE = {
     Cause.NO_VALUE: "{metric} needs a value on both sides, so replace or remove {files}",
     Cause.NO_OWN_VALUE: "find out why {files} got no {metric}; the student's result.json has the reasons",
 }
-MAX_NAMED_CAUSES = 3  # a message counts at most this many causes one by one
 
 
 def ledger_for_gates(aligned: Aligned, outcomes: Sequence[Outcome]) -> Ledger:
@@ -61,30 +60,30 @@ def ledger_for_gates(aligned: Aligned, outcomes: Sequence[Outcome]) -> Ledger:
 
 def _with_gaps_of(values: PairedValues, entries: Sequence[Entry], results: AlignedResults) -> list[Entry]:
     metric, compared = values.metric, set(values.ids)
-    grainy = set[str]()
-    for correction in values.corrections:
-        if correction.rule is Rule.EQUAL_NOISE:
-            grainy = correction.prompts - compared
+    # The prompts that the rule of equal noise has touched are grainy. Those that it could not correct are not compared.
+    grainy = set[str]().union(*(step.prompts for step in values.corrections if step.rule is Rule.EQUAL_NOISE))
     needs_seeds = compares_seeds(metric) or metric in ("seeds_alike", LIKENESS)
     pair_counts = Counter(prompt for prompt, _ in results.ledger.rows(metric)[0])
-    may_not_apply = results.may_not_apply(metric)
     base_cells, student_cells = results.base.cells(metric), results.student.cells(metric)
+    is_by_sample = metric in results.base.items[0]
+    incomplete = {gap.prompt for gap in results.ledger.gaps}  # a gap may leave the whole prompt without a value
+
+    def cause_of(entry: Entry) -> Cause | None:
+        in_base, in_student = base_cells.get(entry.base_file), student_cells.get(entry.student_file)
+        lacks_cell = "" in (in_base, in_student)
+        is_judged = entry.prompt in compared and not (is_by_sample and lacks_cell)
+        has_nothing_to_judge = needs_seeds and pair_counts[entry.prompt] < 2
+        if is_judged or has_nothing_to_judge or (in_base == "" and results.may_not_apply(metric)):
+            return None
+        if entry.prompt in grainy:
+            return Cause.GRAIN
+        if in_base and in_student == "" and (is_by_sample or entry.prompt not in incomplete):
+            return Cause.NO_OWN_VALUE
+        return Cause.NO_VALUE if compared or lacks_cell else None  # a gate without any prompt is undecided anyway
 
     charged = []
     for entry in entries:
-        in_base, in_student = base_cells.get(entry.base_file), student_cells.get(entry.student_file)
-        if entry.cause not in (None, Cause.SHORT) or (needs_seeds and pair_counts[entry.prompt] < 2):
-            cause = None
-        elif entry.prompt in grainy:
-            cause = Cause.GRAIN
-        elif in_base and in_student == "" and entry.cause is None:
-            cause = Cause.NO_OWN_VALUE
-        elif may_not_apply and in_base == "":
-            cause = None
-        elif "" in (in_base, in_student) or (compared and entry.prompt not in compared):  # without any, it is undecided
-            cause = Cause.NO_VALUE
-        else:
-            cause = None
+        cause = cause_of(entry) if entry.cause in (None, Cause.SHORT) else None
         charged.append(replace(entry, cause=cause, metric=metric, share=1.0) if cause else entry)
     return charged
 
@@ -105,9 +104,8 @@ def caveats_on_ledger(ledger: Ledger, results: AlignedResults) -> list[Caveat]:
     gaps = ledger.gaps
     if not gaps or _status(gaps, ledger, results) != PASSED:
         return []
-    claim = (
-        f"{len(gaps)} of {len(ledger.entries)} {results.sample_noun} {'was' if len(gaps) == 1 else 'were'} not judged"
-    )
+    verb = "was" if len(gaps) == 1 else "were"
+    claim = f"{len(gaps)} of {len(ledger.entries)} {results.sample_noun} {verb} not judged"
     return [Caveat(claim, f"{_causes_in_words(gaps)}: {listed([gap.row['file'] for gap in gaps])}")]
 
 
@@ -142,12 +140,9 @@ def _count(gaps: Sequence[Entry], status: str, ledger: Ledger, results: AlignedR
 
 
 def _causes_in_words(gaps: Collection[Entry]) -> str:
-    """Return the most frequent causes, such as "2 unreadable, 1 too grainy"."""
+    """Return the causes, the most frequent first, such as "2 unreadable, 1 too grainy"."""
     counts = Counter(gap.cause.label for gap in gaps if gap.cause).most_common()
-    parts = [f"{count} {label}" for label, count in counts[:MAX_NAMED_CAUSES]]
-    if others := sum(count for _, count in counts[MAX_NAMED_CAUSES:]):
-        parts.append(f"{others} for other causes")
-    return ", ".join(parts)
+    return ", ".join(f"{count} {label}" for label, count in counts)
 
 
 def _advice(cause: Cause, gaps: Sequence[Entry], results: AlignedResults) -> str:

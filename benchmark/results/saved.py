@@ -284,8 +284,10 @@ class SavedResult:
         return self.items
 
     def cells(self, metric: str) -> dict[str, str]:
-        """Return each sample's cell of a metric by its file, or nothing if only whole prompts have the metric."""
-        return {row["file"]: row[metric] for row in self.items if metric in row}
+        """Return each sample's cell of a metric by its file. A metric of whole prompts gives the prompt's cell."""
+        by_prompt = {row["id"]: row[metric] for row in self.prompts if metric in row}
+        cells = {row["file"]: row.get(metric, by_prompt.get(row["id"])) for row in self.items}
+        return {file: cell for file, cell in cells.items() if cell is not None}
 
     @cached_property
     def built_in_rows(self) -> Sequence[Mapping[str, str]]:

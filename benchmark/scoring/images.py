@@ -68,13 +68,16 @@ def score_images(
                 else:
                     formula = partial(metric.value_of_sample, view)
                 record(item, metric.name, formula)
-    if problem := why_incomplete(prompt.items, folder.seeds):
-        prompt.problems = dict.fromkeys((metric.name for metric in metrics), problem)
-        return prompt
 
+    # An incomplete prompt gets no values. Its other images still get theirs for each pair, which a comparison can use.
+    problem = why_incomplete(prompt.items, folder.seeds)
+    readable = [item for item in prompt.items if "image" not in item.problems]
+    have_one_size = len({picture.shape for picture in pictures}) == 1
     for metric in metrics:
+        if problem and (metric.user or not have_one_size):
+            continue
         # Built-in metrics skip the black images that a safety checker saves in place of a sample.
-        items, pixels = images_that_count(prompt.items, pictures, metric, folder)
+        items, pixels = images_that_count(readable, pictures, metric, folder)
         if metric.spec.of_seeds:
             readings = [item.facts for item in items]
             seeds = SeedsView(prompt.prompt, np.stack(pixels), metric.estimator, folder.reader, readings)
@@ -82,6 +85,8 @@ def score_images(
             store_pair_values(prompt.items, items, seeds.pair_values, metric.name)
         elif not metric.spec.of_folder:  # a metric of single images, whose mean is the prompt's value
             record(prompt, metric.name, partial(seed_mean, items, metric.name))
+    if problem:
+        prompt.values, prompt.problems = {}, dict.fromkeys((metric.name for metric in metrics), problem)
     return prompt
 
 

@@ -9,7 +9,7 @@ dinov3_likeness  how similar the student's samples are to the base's, by DINOv3
 """
 
 import math
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from dataclasses import replace
 from functools import partial
 
@@ -60,19 +60,18 @@ def pair_likeness(results: AlignedResults, similarity: PairedValues) -> PairedVa
 
     Raises UserError if a result's embeddings come from another run.
     """
-    _check_same_run(results.base, similarity.ids)
-    _check_same_run(results.student, similarity.ids)
+    for saved in results.base, results.student:
+        _check_same_run(saved)
     base, student = judged_embeddings(results, LIKENESS)
     to_base = np.array([likeness(student[prompt], base[prompt]) for prompt in similarity.ids])
     metric_spec = spec(LIKENESS)
     return replace(similarity, metric=LIKENESS, direction=metric_spec.direction, unit=metric_spec.unit, student=to_base)
 
 
-def _check_same_run(saved: SavedResult, ids: Sequence[str]) -> None:
-    """Raise UserError unless a result's DINOv3 embeddings reproduce its stored similarities of the prompts `ids`."""
-    vectors, stored = load_embeddings(saved, LIKENESS), stored_values(saved, SIMILARITY).means
-    for prompt in ids:
-        value = stored[prompt]
+def _check_same_run(saved: SavedResult) -> None:
+    """Raise UserError unless a result's DINOv3 embeddings reproduce its stored similarities."""
+    vectors = load_embeddings(saved, LIKENESS)
+    for prompt, value in stored_values(saved, SIMILARITY).means.items():
         if prompt in vectors and math.isclose(likeness(vectors[prompt], vectors[prompt]), value, abs_tol=ROUNDING):
             continue
         file = saved.embeddings_file(LIKENESS)

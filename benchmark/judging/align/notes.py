@@ -44,8 +44,6 @@ def notes_and_background(
 
 def _notes(results: AlignedResults) -> Iterator[str]:
     """Yield the lines that may change how the verdict is read."""
-    if _has_unpaired_prompts(results):
-        yield from _count_of_prompts(results)
     yield from _notes_on_pairs(results)
     if moved := sorted(results.moved_prompts):
         yield f"these prompts have moved in the list, and so are compared with other seeds: {listed(moved)}"
@@ -79,8 +77,7 @@ def _background(results: AlignedResults, all_values: Sequence[PairedValues]) -> 
     if results.pairing_advice:
         yield results.pairing_advice
     yield from results.pairs.readings  # what was assumed about the files' names to pair them
-    if not _has_unpaired_prompts(results):  # with unpaired prompts, this line is a note instead
-        yield from _count_of_prompts(results)
+    yield from _count_of_prompts(results)
 
 
 def _notes_on_pairs(results: AlignedResults) -> Iterator[str]:
@@ -121,14 +118,6 @@ def _count_of_prompts(results: AlignedResults) -> Iterator[str]:
     if results.student.result.made.model.domain != NO_PROMPTS and shared < max(len(base), len(student), expected):
         counts = f"base: {len(base)}, student: {len(student)}, suite: {expected or 'unknown'}"
         yield f"prompts on both sides: {shared} ({counts})"
-
-
-def _has_unpaired_prompts(results: AlignedResults) -> bool:
-    """Return whether one side lacks prompts of the other. A student that has stopped early is meant to have fewer."""
-    base, student = results.base.by_prompt.keys(), results.student.by_prompt.keys()
-    if results.student.result.stopped_early:
-        return len(base & student) < results.student.result.expected
-    return base != student
 
 
 def _library_versions(result: Result) -> dict[str, str]:

@@ -186,18 +186,18 @@ def diversity(random_weights, tmp_path) -> Compare:
     return lambda: pdmd.compare(tmp_path / "base", tmp_path / "student", **settings)
 
 
-@pytest.mark.parametrize(
-    "ruin", [lambda image: 0 * image + 128, lambda image: 0 * image, lambda _: 128 + 90 * noise(0)[0]]
-)
-def test_a_ruined_image_of_the_base_costs_only_its_pair(ruin: Callable, diversity: Compare, tmp_path) -> None:
+@pytest.mark.parametrize("ruin", [0 * picture(0) + 128, 0 * picture(0), 128 + 90 * noise(0)[0], None])
+def test_a_ruined_image_of_the_base_costs_only_its_pair(ruin: np.ndarray | None, diversity: Compare, tmp_path) -> None:
     def first_prompt(comparison: Comparison) -> tuple[float, float]:
         change = next(prompt for prompt in comparison.compared["lpips"].prompts if NAMES[0] in prompt.base_file)
         return change.base, change.student
 
     name = f"{NAMES[0]}_seed1.png"
-    write_png(tmp_path / "base" / name, ruin(picture(1)).clip(0, 255).astype(np.uint8))
-    comparison = diversity()
-    assert [(gap.base_file, gap.cause) for gap in comparison.ledger.gaps] == [(name, Cause.BASE_RUINED)]
+    (tmp_path / "base" / name).write_bytes(b"broken")
+    if ruin is not None:
+        write_png(tmp_path / "base" / name, ruin.clip(0, 255).astype(np.uint8))
+    comparison, cause = diversity(), Cause.BASE_UNREADABLE if ruin is None else Cause.BASE_RUINED
+    assert [(gap.base_file, gap.cause) for gap in comparison.ledger.gaps] == [(name, cause)]
     assert comparison.compared["lpips"].n == 8
     assert comparison.passed
 
