@@ -13,7 +13,7 @@ from ...artefacts.faults import TOTAL_FAILURES
 from ...judging.change_records import Change
 from ...judging.checks import FAILED, UNDECIDED
 from ...judging.comparison import Comparison
-from ...judging.evidence import Check
+from ...judging.evidence import Check, MissingSamples
 from ...metrics.table import FLOW, SHARPNESS, SUBJECT_MOTION, TOPICS, compares_seeds, parse_name, plain_title
 from ...results.schema import Result
 from ...suites import DIVERSITY, FIRST_FRAMES, MOTION
@@ -28,7 +28,7 @@ def cause_of(comparison: Comparison) -> Check | None:
 
     For a failure, that is the first of `ranked_failures`. For an undecided verdict, it is the first of these:
 
-    1. a count that blocks the pass;
+    1. a count of artefacts that blocks the pass;
     2. something that was not judged, unless a gate estimates a loss beyond its margin;
     3. an artefact that is notable, although it does not block the pass;
     4. the most worrying undecided gate;
@@ -39,9 +39,10 @@ def cause_of(comparison: Comparison) -> Check | None:
     if comparison.verdict != UNDECIDED:
         return None
     blocking, estimates = blocking_checks(comparison), ranked_estimates(comparison)
-    candidates = [check for check in blocking if check.count]
+    unjudged = [check for check in blocking if isinstance(check.count, MissingSamples)]
+    candidates = [check for check in blocking if check.count and check not in unjudged]
     if not any(estimate.is_beyond_margin for estimate in estimates):
-        candidates += comparison.not_judged
+        candidates += unjudged + comparison.not_judged
     candidates += [check for check in risen_artefacts(comparison) if check.count and check.count.notable]
     candidates += [estimate.check for estimate in estimates] + blocking
     return next(iter(candidates), None)

@@ -15,6 +15,7 @@ from pdmd.benchmark import generate
 from pdmd.benchmark.generating import reuse, writer
 from pdmd.benchmark.render.formats.markdown_text import escape
 from pdmd.benchmark.results.saved import read_saved
+from pdmd.benchmark.results.seal import FIRST_RESULT, seal_of
 from pdmd.errors import Stopped, UserError
 from pdmd.media import write_png, write_video
 from tests.support.ci_project import BUILT_IN, FUNCTION, KILLED, Checkout, Job, import_what_jobs_need, run
@@ -257,7 +258,7 @@ def test_a_result_does_not_pass_once_its_folder_has_new_samples(tmp_path, monkey
 
 
 @pytest.mark.parametrize(
-    ("frames", "reason"), [(0, "2 of the base's 8 clips cannot be read"), (1, "2 of 8 pairs of clips have no flow")]
+    ("frames", "reason"), [(0, "2 of 8 clips cannot be read in the base"), (1, "2 of 8 clips have no value")]
 )
 def test_clips_that_neither_model_has_finished_rule_out_a_pass(frames, reason, tmp_path, monkeypatch) -> None:
     monkeypatch.chdir(tmp_path)
@@ -313,18 +314,18 @@ def test_a_baseline_that_lacks_a_part_passes_nothing_until_the_user_begins_anew(
 
 
 def test_an_older_baseline_is_known_to_keep_a_first_one_from_its_history(project) -> None:
-    def keeps_first_without_its_key() -> bool:
+    def keeps_first_without_its_seal() -> bool:
         file = project / "baseline/result.json"
         content = json.loads(file.read_text())
-        del content["provenance"]["keeps_first"]
+        del content["provenance"]["seal"]
         file.write_text(json.dumps(content))
-        return read_saved(file).result.keeps_first_baseline
+        return FIRST_RESULT in seal_of(read_saved(file)).files
 
-    assert not keeps_first_without_its_key()
+    assert not keeps_first_without_its_seal()
     assert run(Job(compare=ACCEPT), Checkout(speed=0.95), project) == [0, 0]
-    assert keeps_first_without_its_key()
+    assert keeps_first_without_its_seal()
     assert run(Job(compare=(*ACCEPT, "--report-only")), Checkout(speed=0.3), project) == [0, 0]
-    assert not keeps_first_without_its_key()
+    assert not keeps_first_without_its_seal()
 
 
 # Two meanings
