@@ -38,7 +38,7 @@ ADVICE = {
     Cause.BLACK: "turn the safety checker off, and make {files} again",
     Cause.GRAIN: f"judge the motion of {{files}} by eye; to accept the grain, allow {NOISY!r}",
     Cause.OTHER_VERSION: "measure the base with today's {metric}: {renewal}",
-    Cause.NO_VALUE: "{metric} needs a value on both sides, so replace or remove {files}",
+    Cause.NO_VALUE: "{files} got no {metric}; replace or remove such files, and measure both models again",
     Cause.NO_OWN_VALUE: "find out why {files} got no {metric}; the student's result.json has the reasons",
 }
 

@@ -148,7 +148,7 @@ def test_damaged_clips_and_pairs_of_other_sizes_are_left_out_and_named(tmp_path)
     comparison = pdmd.compare(base, student, out=tmp_path / "out", quiet=True)
     assert not comparison.failed
     notes = "\n".join(comparison.notes)
-    assert "left out: student: no value for 1 of 20 samples: clip 07.mp4" in notes
+    assert [gap.student_file for gap in comparison.ledger.gaps] == ["clip 03.mp4", "clip 07.mp4"]
     assert "1 pair is left out for another size or frame rate: clip 03.mp4 is 96x64" in notes
     (student / "clip 08.mp4").write_bytes(b"torn")
     assert not pdmd.compare(base, student, out=tmp_path / "out", quiet=True).passed

@@ -7,7 +7,9 @@ import numpy as np
 import pytest
 
 import pdmd
+from pdmd.benchmark.judging.align.ledger import Cause
 from pdmd.benchmark.metrics.common.spec import MetricSpec
+from pdmd.benchmark.render.wording.next_step import next_step
 from pdmd.benchmark.samples.matching import name_labels, name_rule
 from pdmd.media import write_png, write_video
 
@@ -57,9 +59,8 @@ def test_twin_prompts_that_were_stored_as_one_still_compare(suite: str, name: st
     assert counts["sharpness"] == 6
     if metrics:
         assert counts["spread"] == 4
-        assert "on spread (the base was stored with other groups of files; measure it again)" in " ".join(
-            comparison.caveats
-        )
+        assert {(gap.cause, gap.metric) for gap in comparison.ledger.gaps} == {(Cause.NO_VALUE, "spread")}
+        assert "measure both models again" in next_step(comparison).text
 
 
 def test_files_that_were_stored_one_by_one_join_their_prompts(monkeypatch) -> None:

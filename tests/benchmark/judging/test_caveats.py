@@ -134,13 +134,14 @@ def test_further_seeds_of_the_student_are_no_reason_to_doubt() -> None:
     assert compare().passed
 
 
-def test_a_pass_names_the_students_unreadable_files_in_its_headline() -> None:
+def test_a_pass_counts_the_students_unreadable_files_in_its_headline() -> None:
     images("base", seeds=4)
     images("student", 0.99, seeds=4)
     Path("student", "cat_seed3.png").write_bytes(b"")
     comparison = compare()
     assert comparison.passed
-    assert "1 of 24 images cannot be read (cat_seed3.png)" in comparison.summary[0]
+    assert "1 of 24 images was not judged" in comparison.summary[0]
+    assert "1 unreadable: cat_seed3.png" in comparison.summary[1]
 
 
 def test_a_folder_with_a_part_of_the_suites_prompts_has_lost_no_rows() -> None:
@@ -153,7 +154,7 @@ def test_a_folder_with_a_part_of_the_suites_prompts_has_lost_no_rows() -> None:
     assert comparison.passed
 
 
-def test_a_prompt_without_a_readable_sample_does_not_pass() -> None:
+def test_a_prompt_without_a_readable_sample_has_no_limit_of_its_own() -> None:
     """The 2 files are under 5 % of all."""
     for side, gain in ("base", 1), ("student", 0.99):
         shutil.rmtree(side)
@@ -162,8 +163,8 @@ def test_a_prompt_without_a_readable_sample_does_not_pass() -> None:
     for seed in range(2):
         Path("student", f"scene5_seed{seed}.png").write_bytes(b"")
     comparison = compare()
-    assert comparison.verdict == "undecided"
-    assert "cannot be read" in comparison.summary[0]
+    assert comparison.passed
+    assert "2 of 48 images were not judged" in comparison.summary[0]
 
 
 def test_an_unreadable_file_of_the_base_is_not_the_students_fault() -> None:
@@ -177,15 +178,17 @@ def test_prompts_that_the_base_lacks_rule_out_a_pass_unless_they_are_allowed() -
     images("base", prompts=4)
     comparison = compare()
     assert comparison.verdict == "undecided"
-    assert "6 of its 18 images have no partner" in comparison.summary[0]
+    assert "6 of 18 images have no partner" in comparison.summary[0]
     Path("gates.toml").write_text('allow = ["missing"]')
     assert compare(*RESULTS, gates="gates.toml").passed
 
 
-def test_prompts_without_values_are_counted() -> None:
+def test_a_prompt_whose_images_differ_in_size_is_judged_pair_by_pair() -> None:
     for side in "base", "student":
         write_png(Path(side, "cat_seed2.png"), picture(0, 2, side=32))
-    assert "1 of 6 prompts" in only_caveat(compare())
+    comparison = compare()
+    assert not comparison.ledger.gaps
+    assert {change.n for change in comparison.changes} == {6}
 
 
 def test_diversity_needs_seeds_if_somebody_has_asked_for_it() -> None:
@@ -324,14 +327,16 @@ def test_black_images_are_named_and_change_no_mean() -> None:
         write_png(Path("base", f"{animal}_seed2.png"), 0 * picture(0, 0))
     comparison = compare()
     assert [change.base for change in comparison.changes] == pytest.approx(expected)
-    assert not any(count.student for count in comparison.faults)
+    assert [count.name for count in comparison.faults if count.student] == ["missing"]
     assert any("ant_seed2.png" in note for note in comparison.notes)
 
 
 def test_a_prompt_that_is_all_black_in_the_base_is_not_judged() -> None:
     for seed in range(3):
         write_png(Path("base", f"cat_seed{seed}.png"), 0 * picture(0, 0))
-    assert "black" in only_caveat(compare())
+    comparison = compare()
+    assert comparison.verdict == "undecided"
+    assert "3 of 18 images are noise or blank in the base" in comparison.summary[0]
 
 
 def test_no_line_below_the_headline_repeats_it() -> None:

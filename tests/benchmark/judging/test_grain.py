@@ -48,7 +48,7 @@ def test_one_grainy_clip_is_named_and_left_out_of_the_motion(compare, grainy: st
     flow = comparison.compared[FLOW]
     assert (comparison.verdict, flow.n) == ("passed", prompts)
     assert flow.change == pytest.approx(0, abs=0.01)
-    assert "grain may hide the motion: scene0_seed0.mp4" in " ".join(comparison.notes)
+    assert "1 too grainy: scene0_seed0.mp4" in " ".join(comparison.caveats)
     shutil.rmtree("base")
     assert pdmd.compare("out/base", "out/student", flow="dis-2", quiet=True).compared[FLOW] == flow
 
@@ -63,7 +63,7 @@ def test_one_grainy_clip_does_not_hide_that_the_others_are_slow(compare, grainy:
 def test_several_grainy_clips_leave_a_student_undecided_until_the_grain_is_allowed(compare) -> None:
     comparison = compare("student", 3)
     assert comparison.verdict == "undecided"
-    assert "grain hides the motion in 3 of 24 prompts" in comparison.summary[0]
+    assert "3 of 24 clips have grain" in comparison.summary[0]
     Path("gates.toml").write_text('allow = ["noisy"]')
     assert compare("student", 3, gates="gates.toml").passed
 
@@ -77,7 +77,7 @@ def test_allowed_grain_that_hides_all_motion_gives_no_pass(compare) -> None:
 def test_grain_on_both_sides_is_not_taken_for_a_still_base(compare, count: int, speed: int) -> None:
     comparison = compare("base and student", count, speed)
     assert comparison.verdict == "undecided"
-    assert f"grain hides the motion in {count} of 24 prompts" in comparison.summary[0]
+    assert f"{count} of 24 clips have grain" in comparison.summary[0]
 
 
 @pytest.mark.parametrize("blur", [0, 3])

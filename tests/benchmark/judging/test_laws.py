@@ -279,9 +279,9 @@ def test_noise_in_one_seed_of_the_base_costs_only_that_pair(ruined_prompts: int)
     assert comparison.passed
 
 
-@pytest.mark.parametrize(("ruined_prompts", "remaining"), [(2, 3), (3, 5)])
-def test_a_metric_of_whole_prompts_keeps_them_if_most_have_a_blank_seed(ruined_prompts: int, remaining: int) -> None:
-    """Without any prompt, a student with half the diversity was undecided."""
+@pytest.mark.parametrize("ruined_prompts", [2, 3])
+def test_a_stored_diversity_that_a_blank_seed_has_distorted_is_left_out(ruined_prompts: int) -> None:
+    """A result from before 0.20.0 has no value for each pair, from which the prompt's could be computed again."""
     for prompt, seed in np.ndindex(5, 3):
         picture = np.uint8(scene(3 * prompt + seed).clip(0, 255))
         in_base = np.full_like(picture, 255) if prompt < ruined_prompts and seed == 0 else picture
@@ -297,8 +297,7 @@ def test_a_metric_of_whole_prompts_keeps_them_if_most_have_a_blank_seed(ruined_p
         result = replace(saved.result, metrics=(metric,), provenance=provenance)
         sides.append(replace(saved, result=result, prompts=rows))
     (paired,) = pair_all(check_comparable(*sides))
-    assert paired.student / paired.base == pytest.approx([0.5] * remaining)
-    assert bool(paired.left_out) == (remaining < 5)
+    assert paired.student / paired.base == pytest.approx([0.5] * (5 - ruined_prompts))
 
 
 @pytest.mark.parametrize("artefact", ["soft", "noisy"])

@@ -149,8 +149,8 @@ def test_a_few_grainy_clips_give_one_figure_even_without_the_bases_clips(grainy_
     without_clips = comparison.compared[FLOW]
     Path("gates.toml").write_text('allow = ["noisy"]')
     allowed = pdmd.compare("out/base", "out/student", gates="gates.toml", flow="dis-2", quiet=True)
-    assert "grain" not in [check.name for check in allowed.checks]
-    assert ("grain" in [check.name for check in comparison.checks if check.blocks_pass]) == (grainy_clips == 2)
+    assert allowed.statuses.get("missing", "passed") == "passed"
+    assert ("missing" in [check.name for check in comparison.checks if check.blocks_pass]) == (grainy_clips == 2)
     assert (with_clips.n, without_clips.n) == (20, prompts_without_clips)
     assert (with_clips.change == without_clips.change) == (grainy_clips == 1)
 

@@ -233,7 +233,7 @@ def test_a_sample_without_a_value_is_left_out_unless_all_are(nothing: str) -> No
     add(f"def never(sample): return {nothing}")
     comparison = compared(f"{FILE}:faces")
     assert next(change.n for change in comparison.changes if change.metric == "faces") == 5
-    assert "no value on either side for 1: 2.mp4-0 is missing (it returned" in " ".join(comparison.notes)
+    assert not comparison.ledger.gaps  # the base shows that the metric does not suit this sample
     with pytest.raises(UserError, match="never has no value for any sample"):
         compared(f"{FILE}:never")
 

@@ -79,4 +79,4 @@ def test_images_of_words_of_nothing_and_of_other_scripts(tmp_path) -> None:
     assert "Fresh | braed" in path.with_name("report.html").read_text(encoding="utf-8")
     comparison = compare(path, path)
     assert comparison.passed
-    assert any("no value on either side for 2: c is missing" in note for note in comparison.notes)
+    assert any("no value in 2 of 4 prompts (c, d)" in caveat for caveat in comparison.caveats)

@@ -81,4 +81,5 @@ def test_the_screen_counts_the_prompts_only_if_one_side_lacks_some(in_student: i
     student = write(Path("student"), flow(2, in_student), change=as_folder)
     comparison = pdmd.compare(base, student)
     (note,) = [note for note in comparison.notes if says(note, wording.SHARED_PROMPTS, count=in_student)]
-    assert (note in comparison.background) == (in_student == 20)
+    assert note in comparison.background
+    assert ("2 of 20 clips are missing" in comparison.summary[0]) == (in_student == 18)

@@ -316,16 +316,17 @@ def test_a_base_that_has_lost_its_signatures_passes_no_student() -> None:
 
     file.unlink()
     comparison = compared(*sides)
-    assert comparison.statuses["damaged"] == "undecided"
-    assert "commit signatures.npz" in next_step(comparison).text
+    assert comparison.statuses["lost file"] == "undecided"
+    assert "version control" in next_step(comparison).text
     assert "signatures.npz" in ComparisonReporter(comparison).junit()
     Path("gates.toml").write_text('allow = ["damaged"]')
-    assert "damaged" not in compared(*sides, gates="gates.toml").statuses
+    assert not compared(*sides, gates="gates.toml").lost_parts
 
     content = json.loads(file.with_name("result.json").read_text())
     content["provenance"]["packages"]["pdmd"] = "0.8.0"  # which wrote no signatures
+    del content["provenance"]["seal"]
     file.with_name("result.json").write_text(json.dumps(content))
-    assert "damaged" not in compared(*sides).statuses
+    assert not compared(*sides).lost_parts
 
 
 def test_a_mildly_sharper_student_is_not_damaged_but_noise_and_halos_count() -> None:
