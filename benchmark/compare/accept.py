@@ -150,7 +150,9 @@ def accept(
         now = datetime.now(UTC).isoformat(timespec="seconds")
         entry = {"when": now, "reason": reason.strip(), "replaced": replaced, "comparison": without_folders(outcome)}
         plan = _plan_for_first(target, saved, comparison, parsed_gates)
-        checksums = checksums_in(saved.path.parent)
+        # A file that the result has lost stays in the seal, so that a comparison still misses it.
+        lost = dict.fromkeys(changed_files(saved).keys() - {FIRST_RESULT}, "")
+        checksums = lost | checksums_in(saved.path.parent)
         if plan.keeps_first:  # so that a comparison notices if first/ is lost or replaced
             checksums[FIRST_RESULT] = checksum(target if plan.takes_old_baseline else _first_file(target))
         with replacing(target.parent) as change:
@@ -199,7 +201,7 @@ def _check_complete(new: SavedResult) -> None:
     if error := why_stale(new.path):
         raise UserError(f"{folder} is stale, since a later benchmark failed to replace it ({error}); measure it again")
     for name, change in changed_files(new).items():  # the baseline's new seal would hide that
-        if name != FIRST_RESULT:
+        if name in checksums_in(folder):
             raise UserError(f"{folder / name} {change}; restore that file, or measure the model again")
 
 

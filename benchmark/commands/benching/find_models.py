@@ -142,10 +142,10 @@ def with_newest_model(options: Options, teacher_function: str | None) -> Options
 
     newest = newest_finished()
     if unfinished := _newer_unfinished_run(newest):
-        or_finished = (
-            f", or name the finished run with --model {newest}" if newest else ", or name a model with --model"
+        other_model = f"--model {newest}" if newest else "--model"
+        raise UserError(
+            f"the newest run, {unfinished}, is unfinished; let it finish, or name a model with {other_model}"
         )
-        raise UserError(f"the newest run, {unfinished}, is unfinished; let it finish{or_finished}")
     model = str(newest or teacher_function or "sprites")
     adds_teacher = bool(newest) and not (options.base or options.action)
     if own_shard().rank == 0:

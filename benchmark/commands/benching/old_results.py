@@ -69,8 +69,13 @@ class Marks:
     def looking_up(self, models: Sequence[str]) -> Iterator[None]:
         """Wrap the search for models, which comes before they are loaded. They stay marked, since the process may be
         killed at any time."""
+        marked_before = len(self.folders)
         self.add(models)
-        yield
+        try:
+            yield
+        except UserError:  # the models that were found before are not at fault
+            self.keep_only(self.folders[marked_before:])
+            raise
         self.is_checking = True
 
 

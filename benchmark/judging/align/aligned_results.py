@@ -33,7 +33,6 @@ from ...samples.manifest import grouped
 from ...samples.matching.pairing import JointTable, without_common_seed
 from ...samples.rounds import is_large_motion_suite
 from ..gate_files import SMALL_FRAMES
-from . import ledger
 from .comparability import Cause, Comparability, compare_records
 from .ledger import Ledger, ledger_of
 from .pair_checks import format_pairs, formats_of
@@ -138,9 +137,8 @@ class AlignedResults:
     @cached_property
     def prompts_with_other_seeds(self) -> frozenset[str]:
         """The ids of the prompts whose samples are not paired by seed, usually because of --other-noise."""
-        return self.unpaired_prompts.union(
-            self.moved_prompts, without_common_seed(self.base.samples, self.student.samples)
-        )
+        other_noise = without_common_seed(self.base.samples, self.student.samples)
+        return self.unpaired_prompts.union(self.moved_prompts, other_noise)
 
     # Whether confidence intervals are over seeds. Usually they are over prompts, and show how a loss would vary with
     # other prompts. For a whole large suite only the seeds are left to chance, so two halves of them are compared.
@@ -183,8 +181,8 @@ class AlignedResults:
     def format_mismatches(self) -> Mapping[str, str]:
         """For each prompt with a pair that differs in size or frame rate, a sentence that states both formats."""
         sentences: dict[str, str] = {}
-        for gap in self.ledger.gaps:
-            if gap.cause is ledger.Cause.OTHER_FORMAT and gap.base and gap.student:
+        for gap in self.ledger.other_formats:
+            if gap.base and gap.student:
                 formats = f"{format_of(gap.base)} in the base, {format_of(gap.student)} in the student"
                 sentences.setdefault(gap.prompt, f"{gap.prompt} is {formats}")
         return sentences
@@ -279,8 +277,8 @@ class AlignedResults:
     @cached_property
     def same_files(self) -> bool:
         """Whether the student's samples are the base's very files, apart from the prompts that only one side lists."""
-        listed = {entry.prompt for entry in self.ledger.entries if entry.cause is not ledger.Cause.NOT_LISTED}
         if have_other_lists(self.base.result, self.student.result):
+            listed = self.ledger.listed_prompts
             return have_same_files(self.base.with_prompts(listed), self.student.with_prompts(listed))
         return have_same_files(self.base, self.student)
 

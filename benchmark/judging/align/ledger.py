@@ -106,6 +106,15 @@ class Ledger:
     def gaps(self) -> list[Entry]:
         return [entry for entry in self.entries if entry.cause]
 
+    @property
+    def other_formats(self) -> list[Entry]:
+        return [entry for entry in self.entries if entry.cause is Cause.OTHER_FORMAT]
+
+    @property
+    def listed_prompts(self) -> set[str]:
+        """The ids of the prompts that both sides' lists have."""
+        return {entry.prompt for entry in self.entries if entry.cause is not Cause.NOT_LISTED}
+
     def rows(self, metric: str = "") -> tuple[dict[Key, ItemRow], dict[Key, ItemRow]]:
         """Return the base's and the student's samples by key, of the pairs that a metric uses (`is_used_by`)."""
         base, student = {}, {}
