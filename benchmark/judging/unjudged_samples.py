@@ -18,13 +18,14 @@ from pdmd.errors import listed
 from ..artefacts.faults import FAULTS, MISSING, NOISY
 from ..metrics.table import LIKENESS, compares_seeds, plain_title
 from ..results.saved import how_to_renew
+from ..results.values import values as stored_values
 from ..stats import sign_test
 from .align.aligned_results import AlignedResults
 from .align.ledger import Cause, Entry, Ledger
 from .align.values import Aligned
 from .checks import FAILED, PASSED, UNDECIDED, Caveat, tolerated_samples
 from .corrections import Rule
-from .evidence import Check, MissingSamples, Outcome, count_check
+from .evidence import Check, MissingSamples, Outcome
 from .gate_files import Gates
 from .paired_values import PairedValues
 
@@ -39,7 +40,7 @@ ADVICE = {
     Cause.GRAIN: f"judge the motion of {{files}} by eye; to accept the grain, allow {NOISY!r}",
     Cause.OTHER_VERSION: "measure the base with today's {metric}: {renewal}",
     Cause.NO_VALUE: "{files} got no {metric}; replace or remove such files, and measure both models again",
-    Cause.NO_OWN_VALUE: "find out why {files} got no {metric}; the student's result.json has the reasons",
+    Cause.NO_OWN_VALUE: "make {files} again, which got no {metric}: {reason}",
 }
 
 
@@ -94,7 +95,8 @@ def check_ledger(ledger: Ledger, results: AlignedResults, gates: Gates) -> list[
     for gaps in forbidden, ledger.gaps:  # in the second pass, the report learns what the gates have allowed
         status = _status(gaps, ledger, results)
         if status != PASSED:
-            check = count_check(_count(gaps, status, ledger, results))
+            count = _count(gaps, status, ledger, results)
+            check = Check(MISSING, status, f"{count}: {listed(count.prompts)}; {count.remedy}", evidence=count)
             return [check if gaps is forbidden else check.allowed()]
     return []
 
@@ -146,9 +148,11 @@ def _causes_in_words(gaps: Collection[Entry]) -> str:
 
 
 def _advice(cause: Cause, gaps: Sequence[Entry], results: AlignedResults) -> str:
+    missing = stored_values(results.student, gaps[0].metric).missing if cause is Cause.NO_OWN_VALUE else {}
     return ADVICE.get(cause, FAULTS[MISSING].advice).format(
         files=listed([gap.row["file"] for gap in gaps]),
         metric=plain_title(gaps[0].metric),
+        reason=listed(list(missing.values()), "; "),
         formats=results.format_advice if cause is Cause.OTHER_FORMAT else "",
         renewal=how_to_renew(results.base, "base", "new prompts" if cause is Cause.NOT_LISTED else "upgrade"),
     )

@@ -140,8 +140,8 @@ def value_of_clip(metric: ActiveMetric, sample: SampleView, clip: Clip) -> float
 def value_of_seeds(metric: ActiveMetric, seeds: SeedsView, items: Sequence[Item]) -> float:
     """Return a metric's value for all images of one prompt, and keep any DINOv3 embeddings in their `items`."""
     assert metric.spec.of_seeds
-    if metric.spec.needs_reader:
-        world.check_read(items)
+    if metric.spec.needs_reader and seeds.reader:
+        world.check_read(items, seeds.reader.choices(clips=True))
     value = metric.spec.of_seeds(seeds)
     for item, embedding in zip(items, seeds.dinov3_embeddings, strict=False):  # a comparison needs them
         item.vectors[DINOV3] = embedding

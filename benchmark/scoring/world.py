@@ -6,7 +6,7 @@ The world's reader recognises a sample's factors, such as the colour and the sha
 sample, for the Fréchet distance to the base.
 """
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -65,10 +65,10 @@ def score_reading(
             item.problems[FRECHET] = str(error)
 
 
-def check_read(items: Sequence[Item]) -> None:
+def check_read(items: Sequence[Item], factors: Collection[str]) -> None:
     """Raise ValueError, with the reason, unless the reader has read each of these images."""
     for item in items:
-        if not item.facts:  # `score_reading` has found no factors
+        if item.facts.keys().isdisjoint(factors):  # `score_reading` has found no factors
             problems = list(item.problems.values())
             reason = problems[0] if problems else "the reader cannot read it"
             raise ValueError(f"seed {item.seed}: {reason}")

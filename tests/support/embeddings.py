@@ -15,6 +15,7 @@ def record_as_embedded(folder: Path) -> None:
     """Make a result's record say that DINOv2 has embedded its samples. The test writes that file itself."""
     content = json.loads((folder / "result.json").read_text())
     content["provenance"]["judging"]["content"] = record_of_embeddings({}).as_json()
+    content["provenance"].pop("seal", None)  # it does not list that file
     (folder / "result.json").write_text(json.dumps(content))
 
 

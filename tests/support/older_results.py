@@ -6,6 +6,7 @@ from typing import Any
 def as_of_0_18(content: dict[str, Any]) -> dict[str, Any]:
     """Reduce each record to the three keys of 0.18.0, in place, and return the provenance for further edits."""
     provenance = content["provenance"]
+    provenance.pop("seal", None)
     records = {metric["name"]: provenance["judging"][metric["name"]] for metric in content["metrics"]}
     provenance["judging"] = {}
     for name, record in records.items():

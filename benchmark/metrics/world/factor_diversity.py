@@ -31,7 +31,8 @@ def open_entropies(reader: Reader, prompt: str, readings: Sequence[Mapping[str, 
     """Return the `factor_entropies` of a prompt's samples. The reader knows the factors, and which of them the prompt
     states."""
     choices = reader.choices(clips=True)
-    return factor_entropies(readings, reader.stated(prompt), {name: choices[name] for name in readings[0]})
+    read = {name: choices[name] for name in readings[0] if name in choices}  # other metrics note facts there too
+    return factor_entropies(readings, reader.stated(prompt), read)
 
 
 def factor_entropies(

@@ -128,14 +128,10 @@ def test_fidelity_is_gated_unless_neither_result_has_it(tmp_path) -> None:
         (lambda rows: rows.append(rows[3]), "m003-3 comes 2 times"),
         (lambda rows: rows[3].__setitem__(9, "nan"), "m003-3 is 'nan', not a number"),
         (lambda rows: rows[3].__setitem__(9, "inf"), "m003-3 is 'inf', not a number"),
-        (lambda rows: rows[3].__setitem__(9, ""), "m003-3 is missing (the video is torn)"),
     ],
 )
 def test_a_sample_that_is_missing_twice_or_no_number_fails_the_gate(old, tmp_path, rows, says: str) -> None:
-    def why(content: dict[str, Any]) -> None:
-        content["problems"] = {"m003-3": {"optical_flow_dis": "the video is torn"}}
-
-    new = write(tmp_path / "new", flow(1), change=why, rows=rows)
+    new = write(tmp_path / "new", flow(1), rows=rows)
     for comparison in (compare(old, new), compare(new, old)):
         gate = next(o for o in comparison.outcomes if o.metric == "optical_flow_dis")
         assert gate.status == FAILED
@@ -143,6 +139,17 @@ def test_a_sample_that_is_missing_twice_or_no_number_fails_the_gate(old, tmp_pat
         assert verdicts(comparison)["optical_flow_dis"] == "undecided"
     both = compare(new, new)
     assert status(both)["optical_flow_dis"] == FAILED
+
+
+def test_a_sample_without_a_value_fails_only_the_model_that_has_made_it(old, tmp_path) -> None:
+    def why(content: dict[str, Any]) -> None:
+        content["problems"] = {"m003-3": {"optical_flow_dis": "the video is torn"}}
+
+    new = write(tmp_path / "new", flow(1), change=why, rows=lambda rows: rows[3].__setitem__(9, ""))
+    assert compare(old, new).failed == ["missing"]
+    assert "m003-3 is missing (the video is torn)" in str(compare(old, new))
+    assert compare(new, old).passed
+    assert f"1 of {N} clips was not judged" in compare(new, old).summary[0]
 
 
 def test_prompt_values_come_from_prompts_csv_where_it_has_them(tmp_path) -> None:
@@ -355,9 +362,9 @@ def test_junit_is_well_formed_whatever_the_names_hold(old, tmp_path) -> None:
     suite = root.find("testsuite")
     assert suite is not None
     cases = {case.get("name"): case for case in suite.iter("testcase")}
-    assert len(without_added(cases)) == 12
-    assert [int(suite.get(key)) for key in ("tests", "failures", "skipped")] == [len(cases), 1, len(cases) - 3]
-    failure = cases["optical_flow_dis"].find("failure")
+    assert len(without_added(cases)) == 13
+    assert [int(suite.get(key)) for key in ("tests", "failures", "skipped")] == [len(cases), 1, len(cases) - 4]
+    failure = cases["missing"].find("failure")
     assert failure is not None
     assert 'torn at <0> & "1"⟨U+000B⟩⟨U+0000⟩' in failure.get("message", "")
     assert cases["optical_flow"].find("skipped") is not None

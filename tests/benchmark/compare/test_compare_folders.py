@@ -134,7 +134,7 @@ def test_a_student_that_lacks_clips_of_its_base_fails(tmp_path) -> None:
     comparison = pdmd.compare(base, student, out=tmp_path / "out", quiet=True)
     assert not comparison.passed
     assert comparison.failed == ["missing"]
-    assert "2 of 8 clips are missing (base: 0): m007, m008" in str(comparison)
+    assert "2 of 8 clips are missing: m007, m008" in str(comparison)
     assert "prompts on both sides: 6 (base: 8, student: 6, suite: 220)" in comparison.notes
     assert not pdmd.compare(student, base, out=tmp_path / "out", quiet=True).failed  # a base may have fewer
 
