@@ -23,8 +23,8 @@ def check_seals(results: AlignedResults, gates: Gates) -> Iterator[Check]:
 
     A base is meant to describe an earlier state, and so is any baseline, so their samples may change.
     """
-    dispensable = _dispensable_files(results, gates)
     for side, saved in ("base", results.base), ("student", results.student):
+        dispensable = _dispensable_files(side, results, gates)
         losses = [f"{name} {change}" for name, change in changed_files(saved).items() if name not in dispensable]
         losses += [record.reason for record in saved.result.records.values() if record.status == "lost"]
         for loss in losses:
@@ -34,10 +34,11 @@ def check_seals(results: AlignedResults, gates: Gates) -> Iterator[Check]:
         yield Check("replaced samples", UNDECIDED, "its result is older than its samples", evidence=NotJudged(advice))
 
 
-def _dispensable_files(results: AlignedResults, gates: Gates) -> set[str]:
-    """Return the files whose loss hides nothing, since the gates ask for nothing that is judged by them."""
+def _dispensable_files(side: str, results: AlignedResults, gates: Gates) -> set[str]:
+    """Return one side's files whose loss hides nothing, since the gates ask for nothing that is judged by them."""
     gated = {gate.metric for gate in gates.gates}
-    counts = [DAMAGED, WRONG_START] if results.base.result.suite == FIRST_FRAMES else [DAMAGED]
+    has_input_images = side == "student" and results.student.result.suite == FIRST_FRAMES
+    counts = [DAMAGED, WRONG_START] if has_input_images else [DAMAGED]
     is_needed = {
         signatures.FILE: not (results.same_files or all(map(gates.allows, counts))),
         embeddings.DINOV2: not gated.isdisjoint(CONTENT),
