@@ -222,9 +222,13 @@ class ArtefactCount(Count):
 
 @dataclass(frozen=True)
 class MissingSamples(Count):
-    """The samples that were not judged, for any cause. `remedy` is for the main cause, and is not in the JSON."""
+    """The samples that were not judged, for any cause.
+
+    Two fields are not in the JSON: the `remedy` for the main cause, and whether that cause `is_lack` of the student.
+    """
 
     remedy: str = ""
+    is_lack: bool = False
 
     advice = property(attrgetter("remedy"))
     title = property(lambda self: "samples that were not judged")

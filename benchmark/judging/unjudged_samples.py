@@ -137,6 +137,7 @@ def _count(gaps: Sequence[Entry], status: str, ledger: Ledger, results: AlignedR
         p=sign_test(len(gaps), 0),
         notable=True,
         status=status,
+        is_lack=main in (*own_causes, Cause.SHORT, Cause.OTHER_FORMAT),
         remedy=_advice(main, [gap for gap in gaps if gap.cause is main], results),
     )
 

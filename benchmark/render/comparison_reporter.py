@@ -30,7 +30,7 @@ COMPARISON_ATTRIBUTES = (
 #: Of a part, the JSON has all fields except these, which only serve the wording and the page.
 OMITTED_FIELDS = (
     *("wording", "joint", "aspect", "measured_means", "is_base_still", "matters", "differs", "role"),
-    *("affected_files", "remedy"),
+    *("affected_files", "remedy", "is_lack"),
 )
 #: An attribute's key in the JSON is its name, except for these. A dataclass with such an attribute must also have a
 #: property that is named like the key, so that `change.old` in Python is the same as "old" in the JSON.

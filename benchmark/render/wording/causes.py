@@ -28,7 +28,7 @@ def cause_of(comparison: Comparison) -> Check | None:
 
     For a failure, that is the first of `ranked_failures`. For an undecided verdict, it is the first of these:
 
-    1. a count of artefacts that blocks the pass;
+    1. a count of artefacts, or of what the student lacks, that blocks the pass;
     2. something that was not judged, unless a gate estimates a loss beyond its margin;
     3. an artefact that is notable, although it does not block the pass;
     4. the most worrying undecided gate;
@@ -39,7 +39,7 @@ def cause_of(comparison: Comparison) -> Check | None:
     if comparison.verdict != UNDECIDED:
         return None
     blocking, estimates = blocking_checks(comparison), ranked_estimates(comparison)
-    unjudged = [check for check in blocking if isinstance(check.count, MissingSamples)]
+    unjudged = [check for check in blocking if isinstance(check.count, MissingSamples) and not check.count.is_lack]
     candidates = [check for check in blocking if check.count and check not in unjudged]
     if not any(estimate.is_beyond_margin for estimate in estimates):
         candidates += unjudged + comparison.not_judged

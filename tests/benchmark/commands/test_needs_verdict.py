@@ -8,6 +8,7 @@ import pytest
 
 from pdmd.benchmark.commands import bench
 from pdmd.benchmark.commands.benching.without_prompts import Measured
+from pdmd.errors import UserError
 
 pytestmark = pytest.mark.integration
 
@@ -46,10 +47,13 @@ def test_a_result_stays_stale_between_finding_and_loading_its_model(cli, monkeyp
     """A kill at that moment runs no handler, so the mark has to be on the disk already."""
     command = "bench", "--model=pans", "--steps=1", "--limit=1", "--out=out"
     assert cli(*command) == 0
-    marks, make_requests = [], bench._requests
-    monkeypatch.setattr(
-        bench, "_requests", lambda *given: (marks.extend(Path().glob("out/*/stale.txt")), make_requests(*given))[1]
-    )
-    assert cli(*command, "--prompts=no-such-file.txt") == 2
+    marks = []
+
+    def refuse(*_: object) -> None:
+        marks.extend(Path().glob("out/*/stale.txt"))
+        raise UserError("a mistake in the command")
+
+    monkeypatch.setattr(bench, "_requests", refuse)
+    assert cli(*command) == 2
     assert marks == [Path("out/pans/stale.txt")]
     assert not marks[0].exists()  # a mistake in the command leaves no mark

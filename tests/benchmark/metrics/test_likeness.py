@@ -181,11 +181,12 @@ def test_coverage_falls_if_the_seeds_of_a_prompt_collapse(tmp_path, monkeypatch)
     rng = np.random.default_rng(0)
     use_as_dinov2(Colours(), monkeypatch)
     centres = rng.integers(40, 216, (12, 3))
+    shade = np.linspace(-10, 10, 32)[:, None, None]  # one flat colour would count as blank
     for folder, seeds_differ in ("base", True), ("sound", True), ("collapsed", False):
         for name, centre in zip("abcdefghijkl", centres, strict=True):
             offsets = rng.normal(0, 8, (8 if seeds_differ else 1, 3))
             for seed in range(8):
-                picture = np.clip(centre + offsets[seed % len(offsets)] + rng.normal(0, 5, (32, 32, 3)), 0, 255)
+                picture = np.clip(centre + offsets[seed % len(offsets)] + shade + rng.normal(0, 5, (32, 32, 3)), 0, 255)
                 write_png(tmp_path / folder / f"{name}_seed{seed}.png", picture.astype(np.uint8))
     sound, collapsed = (
         pdmd.compare(tmp_path / "base", tmp_path / name, out=tmp_path / "out", quiet=True).coverage
