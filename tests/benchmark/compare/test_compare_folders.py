@@ -169,12 +169,12 @@ def test_seeds_count_one_by_one(tmp_path) -> None:
 
     (student / "cat_seed1.mp4").write_bytes(b"torn")
     for comparison, note in (
-        (compared(base, student), "left out: student: no value for 1 of 20 samples: cat_seed1.mp4 is not"),
+        (compared(base, student), "1 of 20 clips was not judged (1 unreadable: cat_seed1.mp4)"),
         (compared(one, base), "only seeds that both sides have are in the table; left out: 10 samples of the student"),
     ):
         assert not comparison.failed
         assert {(change.n, change.change) for change in comparison.changes} == {(10, 0)}
-        assert note in "\n".join(comparison.notes)
+        assert note in str(comparison)
     (student / "cat_seed0.mp4").write_bytes(b"torn")
     assert compared(base, student).failed == ["missing"]  # a tenth, though of one prompt
     assert not compared(base, one).failed

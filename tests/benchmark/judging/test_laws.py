@@ -276,7 +276,7 @@ def test_noise_in_one_seed_of_the_base_costs_only_that_pair(ruined_prompts: int)
     assert (changes["sharpness"].n, changes["pictures_alike"].n) == (5, 5)
     assert changes["sharpness"].change == pytest.approx(0, abs=0.01)
     assert changes["pictures_alike"].change == pytest.approx(0, abs=0.01)
-    assert comparison.passed
+    assert [check.name for check in comparison.checks if check.blocks_pass] == ["missing"]  # 1 of 15 is beyond 5 %
 
 
 @pytest.mark.parametrize("ruined_prompts", [2, 3])
