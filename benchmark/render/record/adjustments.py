@@ -39,7 +39,7 @@ def unjudged_table(comparison: Comparison) -> Table:
         for gap in comparison.ledger.gaps
         if gap.cause
     ]
-    return Table(["sample", "cause", "metric, if only one"], rows)
+    return Table(["sample", "cause", "metric"], rows)
 
 
 def corrections_table(comparison: Comparison) -> Table:
