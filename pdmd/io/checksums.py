@@ -23,6 +23,8 @@ SUMS = "SHA256SUMS"  # a folder's checksums, in the format of the program `sha25
 REINSTALL = "install pdmd again"  # the advice for a damaged file that came with pdmd
 #: The checksum of a file of at least this many bytes is cached on disk.
 LARGE = 10**8
+#: The suffixes of the text files that pdmd lists with their checksums.
+TEXT = (".json", ".md", ".py", ".txt")
 
 
 def sha256(path: Path) -> str:
@@ -57,20 +59,27 @@ def changed_file(listing: Path) -> Path | None:
     `listing` is a file in the format of `sha256sum`. If it is empty or cannot be read, the listing itself is returned.
     """
     try:
-        lines = listing.read_text(encoding="utf-8").splitlines(keepends=True)
+        lines = listing.read_text(encoding="utf-8").splitlines()
     except OSError, UnicodeDecodeError:
         return listing
     if not lines:
         return listing
     for line in lines:
-        name = line.rstrip("\n").partition("  ")[2]
+        checksum, _, name = line.partition("  ")
         try:
-            same = line == sums(listing.parent, [name])
+            same = _has_checksum(listing.parent / name, checksum)
         except OSError, ValueError:  # missing, a folder, or no possible name
             same = False
         if not same:
             return listing.parent / name
     return None
+
+
+def _has_checksum(path: Path, checksum: str) -> bool:
+    """Return whether a file has this sha256. A text file may have got Windows' line ends since, as from git."""
+    if sha256(path) == checksum:
+        return True
+    return path.suffix in TEXT and hashlib.sha256(path.read_bytes().replace(b"\r\n", b"\n")).hexdigest() == checksum
 
 
 def listed_in(listing: Path) -> list[str]:

@@ -144,3 +144,16 @@ def test_a_folder_of_frames_gets_a_new_digest_when_a_frame_is_rewritten(tmp_path
     before = checksums.digest(tmp_path)
     (tmp_path / "0.png").write_bytes(b"standing still")
     assert checksums.digest(tmp_path) != before
+
+
+def test_line_ends_that_git_has_changed_do_not_damage_a_student(tmp_path) -> None:
+    """A clone with core.autocrlf=true converts the listing too. A change of the text still counts."""
+    (tmp_path / "steps.json").write_text("[\n 1\n]\n")
+    (tmp_path / "expert_0.safetensors").write_bytes(b"\n")
+    checksums.write_sums(tmp_path)
+    for name in "steps.json", checksums.SUMS:
+        (tmp_path / name).write_bytes((tmp_path / name).read_bytes().replace(b"\n", b"\r\n"))
+    assert checksums.changed_file(tmp_path / checksums.SUMS) is None
+    for name, content in ("steps.json", b"[\r\n 2\r\n]\r\n"), ("expert_0.safetensors", b"\r\n"):
+        (tmp_path / name).write_bytes(content)
+        assert checksums.changed_file(tmp_path / checksums.SUMS) == tmp_path / name
