@@ -33,8 +33,8 @@ def is_same_model(base: SavedResult, student: SavedResult) -> bool:
     """Return whether two results with the same files are meant to come from one model.
 
     Any two of pdmd's students count as one model, because a student may be trained again under any name. For another
-    tool's samples only the folder is known, so the folders must agree. Any other model must have the same name, weights
-    and LoRAs.
+    tool's samples only the folder is known, so the folders must agree. A function only needs the same name, since a
+    harmless edit changes its checksum. Any other model must have the same name, weights and LoRAs.
     """
     base_model, student_model = maker_of(base.result), maker_of(student.result)
     if base_model.get("kind") == student_model.get("kind") == "student":
@@ -42,5 +42,7 @@ def is_same_model(base: SavedResult, student: SavedResult) -> bool:
     base_folder, student_folder = media_folder(base.result, base.path), media_folder(student.result, student.path)
     if base_folder and student_folder:
         return base_folder.resolve() == student_folder.resolve()
-    keys = "kind", "name", "sha256", "fine_tune", "added_lora"
+    keys = ["kind", "name"]
+    if base_model.get("kind") != "function":
+        keys += "sha256", "fine_tune", "added_lora"
     return all(base_model.get(key) == student_model.get(key) for key in keys)

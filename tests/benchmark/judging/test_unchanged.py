@@ -35,6 +35,7 @@ def write_result(folder: Path, model: dict, is_accepted: bool) -> None:
         (TEACHER, True, STUDENT, SAME_FILES),
         (TEACHER, True, TEACHER | {"fine_tune": {"files": {"lightning.safetensors": "1" * 64}}}, SAME_FILES),
         (TEACHER, True, TEACHER | {"sha256": "0" * 64}, SAME_FILES),
+        (TEACHER | {"kind": "function"}, True, TEACHER | {"kind": "function", "sha256": "0" * 64}, UNCHANGED),
         (FOLDER | {"path": "../lora/videos"}, True, FOLDER | {"path": "../lora/videos"}, UNCHANGED),
         (FOLDER | {"path": "../teacher/videos"}, True, FOLDER | {"path": "../lora/videos"}, SAME_FILES),
     ],
