@@ -13,7 +13,7 @@ from pdmd.flow import score_from_velocity, shift_time
 from pdmd.plan import METHODS, Phase, Plan, stepwise, trajectory
 from pdmd.regression import along_path
 from pdmd.rollout import jumps, rollout, simulate
-from pdmd.step import fresh_samples, update_critic, update_student
+from pdmd.step import fresh_samples, sample_student, update_critic, update_student
 from pdmd.teachers.families.mixture import MLP, Mixture, Modes
 from pdmd.train.preparation import prepare
 from pdmd.train.trainers.run_trainer import RunTrainer
@@ -57,6 +57,29 @@ def distil(plan: Plan, steps: int) -> list[nn.Module]:
 def sampled(plan: Plan, experts: list[nn.Module], n: int = 8000) -> Modes:
     z = torch.randn(n, 2, generator=rng(99))
     return TEACHER.measure(simulate(TEACHER.velocity, experts, plan.phases, z, TEACHER.encode([""] * n)))
+
+
+def test_both_updates_add_noise_from_the_end_of_the_phase():
+    """That is the paper's central idea. Noise from 0 still trains a good toy student, so no benchmark would notice."""
+    plan = METHODS["phased"]()
+    phase, seen = plan.phases[0], []
+    student, critic = trainee(TEACHER.network(), LR), trainee(TEACHER.network(), FAKE_LR)
+    critic.net.register_forward_pre_hook(lambda net, inputs: seen.append(inputs[0].detach()))
+    nets = Nets(TEACHER, student, critic)
+    batch = replace(draw(plan, phase, draw_noise(torch.empty(BATCH, 2), rng(0)), COND, rng(1)), stop=phase.steps)
+    with torch.no_grad():
+        x_s = sample_student(nets, phase, batch, phase.steps).x_s
+    train_critic(nets, plan, phase, batch)
+    update_student(nets, plan, phase, batch)
+
+    # The forward process from s to t, for x_t = (1 - t) x0 + t eps.
+    s, t = phase.end, batch.t[:, None]
+    assert s > 0
+    alpha = (1 - t) / (1 - s)
+    expected = alpha * x_s + (t**2 - alpha**2 * s**2).sqrt() * batch.eps
+    assert len(seen) == 2
+    for x_t in seen:
+        torch.testing.assert_close(x_t, expected, atol=1e-4, rtol=1e-4)
 
 
 class Exact(nn.Module):
