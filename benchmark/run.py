@@ -38,7 +38,7 @@ from .results.schema import is_undistilled
 from .running.networks import same_seed_rule
 from .running.request import Request
 from .running.session import started
-from .running.until_decided import rounds_until_decided, with_stored_seeds
+from .running.until_decided import rounds_until_decided, with_planned_seeds
 from .samples.sample_folder import SampleFolder
 from .score import score
 
@@ -64,7 +64,7 @@ class SuiteRun:
 
 def run_benchmark(request: Request) -> SuiteRun:
     """Measure all models of a request, and judge them against the base."""
-    request = with_stored_seeds(request)
+    request = with_planned_seeds(request)
     same_seed = same_seed_rule(request)  # how --same-seed compares pairs of samples; None without that option
     gates = read_gates(request.gates) if request.gates else None
     folders = request.match_media()

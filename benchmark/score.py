@@ -3,7 +3,7 @@
 The file reads from top to bottom, from a folder of samples down to the optical flow of one clip:
 
     score          a folder: all its samples, and then each metric's mean
-    score_groups   its groups of samples. A group is measured together: one clip, or all images of a prompt
+    score_groups   its groups of samples. A group is measured together: one clip, or eight images of a prompt
     one_pass       takes the groups that are cached, and hands the others to threads
     score_group    one group, on its thread. Images continue in scoring/images.py
     score_clip     decodes one clip, and measures it
@@ -17,7 +17,7 @@ A metric is a MetricSpec in metrics/table.py, whose formula asks for one feature
     of_flow      a clip's optical flow, pair by pair                   optical_flow, dynamic_degree
     of_sample    the frames of one clip or image                       sharpness, prompt_match, most users' metrics
     of_reading   what a sample of a built-in toy ("test world") shows  fidelity
-    of_seeds     all images of one prompt                              dinov3_similarity, lpips
+    of_seeds     eight images of one prompt                            dinov3_similarity, lpips
     of_folder    the thumbnails of all images                          pictures_alike
 
 Each formula is a function, except that `of_flow` is a class with add(pair) and value(). CONTRIBUTING.md says how to add
@@ -43,7 +43,7 @@ from .scoring import world
 from .scoring.blank_frames import flow_pairs, guesses_on_blank_frames
 from .scoring.call_user_metrics import MetricError
 from .scoring.for_comparisons import with_features_for_comparisons
-from .scoring.images import score_among_all, score_images
+from .scoring.images import joined_by_prompt, score_among_all, score_images
 from .scoring.items import Item, PromptScore, Scored, record
 from .scoring.kept_frames import KeptFrames
 from .scoring.means import means_of
@@ -64,7 +64,7 @@ def score(folder: SampleFolder, scorer: Scorer, progress: Update = no_progress) 
     metrics apply, and holds their networks."""
     # The last step may embed the samples with DINOv2, for later comparisons. It then gets half of the progress bar.
     progress, embedding_progress = _halves(progress) if scorer.content_encoder is not None else (progress, no_progress)
-    groups = score_groups(folder, scorer.groups(folder), scorer, progress)
+    groups = joined_by_prompt(score_groups(folder, scorer.groups(folder), scorer, progress), folder, scorer)
     items = [item for group in groups for item in group.items]
     for metric in scorer.metrics_for(folder):
         if metric.user:  # the metric is the user's own, from --metric

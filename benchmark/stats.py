@@ -78,8 +78,8 @@ def subset_interval(amounts: np.ndarray, weights: np.ndarray, tails: tuple[float
     ends (Hartigan, JASA 64:1303, 1969). The interval holds the values that a sign-flip test would not reject, so it is
     exact if the prompts scatter symmetrically.
 
-    Arrays of shape (n, 2) have a number for each half of a prompt's seeds. Each subset then takes one half of every
-    prompt (McCarthy, Rev. Int. Statist. Inst. 37:239, 1969). The interval is that of the ratio on these very prompts,
+    Arrays of shape (n, 2) have a row for each two seeds of a prompt. Each subset then takes one number of every row
+    (McCarthy, Rev. Int. Statist. Inst. 37:239, 1969). The interval is that of the ratio on these very prompts,
     for which only the seeds are uncertain.
 
     The lower end of Student's interval can fall when one prompt's amount rises, because the spread rises too. The ends
@@ -88,7 +88,7 @@ def subset_interval(amounts: np.ndarray, weights: np.ndarray, tails: tuple[float
     power = int(np.clip(math.ceil(math.log2(SUBSETS_IN_A_TAIL / min(tails))), SUBSET_POWER, MAX_SUBSET_POWER))
     terms = np.stack([_checked(amounts), _checked(weights)], axis=-1)
     is_over_seeds = amounts.ndim == 2
-    if is_over_seeds:  # start from all first halves, and give a subset of the prompts their second half instead
+    if is_over_seeds:  # start from all first seeds, and give a subset of the rows their second seed instead
         sums = terms[:, 0].sum(axis=0) + _subset_sums(terms[:, 1] - terms[:, 0], power)
     else:
         sums = _subset_sums(terms, power)

@@ -23,6 +23,7 @@ from pdmd.io.prompt_files.prompt_set import Prompt, PromptSet, parse_prompts
 #: If --seeds asks for more seeds than a suite has, its seeds are repeated, each time SEED_BLOCK higher: (0, 1) becomes
 #: (0, 1, 10_000_000, 10_000_001). Up to MAX_SEEDS, they all fit into 31 bits.
 SEED_BLOCK, MAX_SEEDS = 10_000_000, 200
+MOST_SEEDS = "max"  # instead of a number of seeds
 
 
 @dataclass(frozen=True)
@@ -39,6 +40,7 @@ class Suite:
     shares_seeds   whether all prompts get the `seeds` as they are, as with pdmd sample --seed
     only_samples   whether nothing is measured yet, so that any suite of such clips or images may measure the samples
     is_fallback    whether pdmd compare has chosen the suite, since the user named none
+    takes_most_seeds  whether --seeds max asks for as many seeds as the rounds could need (samples/rounds.py)
     """
 
     name: str
@@ -52,6 +54,7 @@ class Suite:
     shares_seeds: bool = False
     only_samples: bool = False
     is_fallback: bool = False
+    takes_most_seeds: bool = False
 
     @property
     def compares_seeds(self) -> bool:
@@ -65,6 +68,15 @@ class Suite:
         """Whether `with_seeds` has set the number of seeds, as --seeds does."""
         return bool(self.seed_stride)
 
+    @property
+    def own_seed_count(self) -> int:
+        """The number of seeds that the suite has without `with_seeds`."""
+        return self.seed_stride or len(self.seeds)
+
+    @property
+    def fewest_seeds(self) -> int:
+        return 2 if self.compares_seeds else 1
+
     def seeds_of(self, prompt: Prompt) -> tuple[int, ...]:
         """The seeds of one prompt's samples. No two prompts share a seed, so a confidence interval over prompts also
         covers the variation that comes from the noise.
@@ -73,8 +85,7 @@ class Suite:
         """
         if self.shares_seeds:
             return self.seeds
-        stride = self.seed_stride or len(self.seeds)
-        return tuple(stride * prompt.number + seed for seed in self.seeds)
+        return tuple(self.own_seed_count * prompt.number + seed for seed in self.seeds)
 
     def with_seeds(self, count: int) -> Suite:
         """The suite with `count` seeds for each prompt. Raises UserError for a count that the suite cannot take.
@@ -82,7 +93,7 @@ class Suite:
         Raising the count only adds seeds, so the samples that exist can be reused. That is why the stride between
         prompts stays as it is, and why further seeds lie a SEED_BLOCK higher, clear of the next prompt's seeds.
         """
-        check_number("--seeds", count, 2 if self.compares_seeds else 1, MAX_SEEDS)
+        check_number("--seeds", count, self.fewest_seeds, MAX_SEEDS)
         seeds = []
         for index in range(count):
             repeat, position = divmod(index, len(self.seeds))

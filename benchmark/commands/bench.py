@@ -318,7 +318,7 @@ def _with_models(requests: list[Request], options: Options, models: Sequence[Laz
     edits_images = any(model.first_frames and model.frames == 1 for model in models)
     if edits_images:
         requests = [replace(request, suite=for_editing(request.suite)) for request in requests]
-    return [replace(request, models=models) for request in requests]
+    return [replace(request, models=models, out=request.out_for(models)) for request in requests]
 
 
 def _with_module_prompts(module: FlowModel, request: Request) -> Request:

@@ -13,8 +13,8 @@ example, the least visible flow is 0.25 pixels a frame:
     5.0   0.0      5.0 with 0.5       or a tenth of the prompt's larger flow if that is more
     0.02  0.2      nothing            neither moves visibly
 
-A large suite with several seeds is judged "over seeds" (scales.py), which needs the value of every single clip. These
-values are a second `PairedValues`, in the field `clips`, in which each pair of clips takes the place of a prompt.
+A suite with several seeds is judged "over seeds" (scales.py), which needs the value of every single clip, or of every
+group of images. These values are a second `PairedValues`, in the field `clips`, where each takes the place of a prompt.
 With 100 prompts and 4 seeds, `values.base` has 100 entries, and `values.clips.base` has 400.
 """
 

@@ -10,9 +10,9 @@ the average into the loss that users see:
     RisingRatio   log(student/base)  10 -> 12     0.2   `PairedValues.scale`, in place of Ratio if lower is better
     RatioOfMeans  base - student     10 -> 8      0.2   callers that need the arithmetic mean, such as the flow's gate
 
-An interval usually shows how the loss would vary with other prompts. But once a large suite has been sampled whole,
-the question is the loss on these very prompts, and only the seeds are left to chance. `Halves` then splits each
-prompt's seeds in two. The halves are two independent runs of the prompt, so their difference shows that chance.
+With one seed or few prompts, an interval shows how the loss would vary with other prompts. Otherwise the question is
+the loss on these very prompts, and only the seeds are left to chance. `Halves` then takes each prompt's seeds in twos.
+They are two independent runs of the prompt, so their difference shows that chance.
 """
 
 import math
@@ -32,6 +32,8 @@ MAX_GAIN = 1e6  # the student counts as at most this many times as good, which k
 #: A few fast clips dominate the mean flow. If the seeds happen to miss them, the loss and its interval are both too
 #: small. So the chance that the loss lies above its interval is cut by this factor, from 5 % to 3 % (reports/gates).
 UPPER_TAIL_FACTOR = 0.6
+#: If the mean flow rests on fewer clips, no such factor is enough. Its loss may then be as large as over prompts.
+MIN_EFFECTIVE_CLIPS = 100
 
 
 def scale_of(metric: str, base: np.ndarray, student: np.ndarray, scale_name: str = "") -> type[Difference]:
@@ -98,22 +100,9 @@ class Difference:
         """Return the interval of `loss`. `tails` are the chances that the true loss lies below and above it."""
         drops, weights = self.drops * self.counted, self.weights * self.counted
         if self.halves:
-            drops, weights = self.halves.means(drops), self.halves.means(weights)
+            drops, weights = self.halves.sums(drops), self.halves.sums(weights)
         bounds = stats.subset_interval(drops, weights, tails)
         return Interval(self.as_loss(bounds.low), self.as_loss(bounds.high), bounds.level, bounds.method)
-
-    @property
-    def share_between_seeds(self) -> float:
-        """The share of the loss's variance that more seeds would remove. It needs `halves`.
-
-        Let a and b be how far the two halves of a prompt deviate from the overall drop. The prompt's own effect cancels
-        in a - b, which leaves the seeds' effect, whereas a + b has both. The share is sum((a - b)²) / sum((a + b)²).
-        """
-        assert self.halves
-        overall_drop = self.drops[self.counted].sum() / self.weights[self.counted].sum()
-        a, b = self.halves.means((self.drops - overall_drop * self.weights) * self.counted).T
-        between_seeds, total = ((a - b) ** 2).sum(), ((a + b) ** 2).sum()
-        return float(between_seeds / total) if between_seeds < total else 1.0
 
     def p_value(self) -> PValue:
         """Return the p-value of "no difference"."""
@@ -190,7 +179,19 @@ class RatioOfMeans(Difference):
     def interval(self, tails: tuple[float, float]) -> Interval:
         lower, upper = tails
         interval = super().interval((lower, upper * UPPER_TAIL_FACTOR if self.halves else upper))
+        if self.halves and self._effective_clips < MIN_EFFECTIVE_CLIPS:
+            first, second = (
+                np.bincount(self.halves.prompts, side * self.counted) for side in (self.first, self.second)
+            )
+            over_prompts = RatioOfMeans(first, second, first + second > 0).interval(tails)
+            interval = replace(interval, high=max(interval.high, over_prompts.high))
         return replace(interval, level=1 - lower - upper)  # the factor only serves to reach the level that was asked
+
+    @property
+    def _effective_clips(self) -> float:
+        """How many clips of equal weight would give as precise a mean as the base's clips do (Kish, 1965)."""
+        weights = self.weights[self.counted]
+        return float(weights.sum() ** 2 / (weights**2).sum()) if weights.any() else 0.0
 
     @staticmethod
     def as_loss(drop: float) -> float:
@@ -237,17 +238,24 @@ SCALES = {"difference": Difference, "ratio": Ratio, "share": Share}
 
 @dataclass(frozen=True)
 class Halves:
-    """Splits each prompt's seeds into two halves: its seeds 0, 2, 4 and so on, and its seeds 1, 3, 5."""
+    """Takes each prompt's seeds in twos: 0 with 1, 2 with 3, and so on. A half of the samples has one of every two.
+
+    If the number of seeds is odd, the last seed goes with the first of the two before it.
+    """
 
     prompts: np.ndarray  # for each pair of clips (n,), the index of its prompt
     seed_indices: np.ndarray  # for each pair of clips (n,), the index of its seed among that prompt's seeds
     seeds: int  # how many seeds a prompt has
 
-    def means(self, values: np.ndarray) -> np.ndarray:
-        """Return the mean of the clips' `values` (n,) in each half, (prompts, 2). An absent clip counts as 0."""
-        sums = np.zeros((self.prompts.max() + 1, 2))
-        np.add.at(sums, (self.prompts, self.seed_indices % 2), values)
-        return sums / np.bincount(np.arange(self.seeds) % 2)
+    def sums(self, values: np.ndarray) -> np.ndarray:
+        """Return two estimates of the sum of the clips' `values` (n,) for each two seeds of a prompt, (twos, 2). An
+        absent clip counts as 0."""
+        twos = self.seeds // 2
+        sums = np.zeros((self.prompts.max() + 1, twos, 2))
+        np.add.at(sums, (self.prompts, np.minimum(self.seed_indices // 2, twos - 1), self.seed_indices % 2), 2 * values)
+        if self.seeds % 2:  # the last three seeds are estimated from two of them, and from one
+            sums[:, -1] *= 3 / 4, 3 / 2
+        return sums.reshape(-1, 2)
 
     def prompt_means(self, values: np.ndarray) -> np.ndarray:
         """Return for each clip the mean of the `values` (n,) of all its prompt's clips."""

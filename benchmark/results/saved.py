@@ -36,6 +36,7 @@ from ..samples.black import skipped_as_black
 from ..samples.frame_format import is_clip
 from ..samples.manifest import MANIFEST, NotASample, Sample, grouped
 from ..samples.matching.pairing import table_from_names
+from ..samples.seed_groups import GROUP_SEEDS, OF_GROUP
 from ..suites import DIVERSITY, SUITES
 from ..upgrade import records
 from ..upgrade import results as upgrade
@@ -266,7 +267,13 @@ class SavedResult:
         kept = set[Key]()
         for rows in self.by_prompt.values():
             kept.update(map(key_of, rows[:count]))
-        return self.with_keys(kept)
+        saved = self.with_keys(kept)
+        prompts = []
+        for row in self.prompts:  # a prompt that has lost seeds gets the values of those that remain
+            items = saved.by_prompt.get(row["id"], [])
+            is_cut = 0 < len(items) < len(self.by_prompt[row["id"]])
+            prompts.append({**row, **_sample_means(items, row)} if is_cut else row)
+        return replace(saved, prompts=prompts)
 
     def with_keys(self, keys: Collection[Key]) -> SavedResult:
         """Return this result with only the samples that have these keys. Its means stay those of all."""
@@ -357,15 +364,18 @@ def _sample_means(items: Sequence[Mapping[str, str]], prompt_row: Mapping[str, s
     """Return the cells of prompts.csv for a prompt with these samples: the mean of each column that both files have.
 
     `prompt_row` is an old row of prompts.csv, which supplies the columns. A metric that compares several seeds, such as
-    `lpips`, has no values in items.csv to average, and so gets no cell.
+    `lpips`, has values in items.csv only for whole groups of seeds, so fewer samples get no cell for it.
 
     `pictures_alike` keeps its old cell, only so that the prompt still counts as having that metric. The number itself
     does not matter, since every comparison computes it anew from the samples' thumbnails.
     """
     cells = {name: text for name, text in prompt_row.items() if name == PICTURES_ALIKE}
-    for name in (prompt_row.keys() & items[0].keys()) - {"id"}:
+    for name in prompt_row.keys() - {"id"}:
+        column = name if name in items[0] or len(items) < GROUP_SEEDS else name + OF_GROUP
+        if column not in items[0]:
+            continue
         try:
-            cells[name] = str(mean(float(item[name]) for item in items))
+            cells[name] = str(mean(float(item[column]) for item in items))
         except ValueError:
             cells[name] = ""
     return cells

@@ -107,6 +107,11 @@ class Request:
         self._check_result_folders()
         self._check_inputs_stay()
 
+    def out_for(self, models: Sequence[Model]) -> Path:
+        """Return `out`, or its subfolder for this suite if a model's folder in `out` has another suite's result."""
+        is_taken = any(suite_in(self.out / model.name) not in (None, self.suite.name) for model in models)
+        return self.out / self.suite.name if is_taken else self.out
+
     def _check_settings(self) -> None:
         """Raise UserError for a setting whose value is unknown or out of range."""
         weights.check_paths(self.weights)

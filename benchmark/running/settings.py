@@ -30,6 +30,8 @@ from pdmd.io.arguments import (
 )
 from pdmd.io.files import named_files
 
+from ..suites import MOST_SEEDS
+
 
 def converted(settings: Mapping[str, Any]) -> dict[str, Any]:
     """Return the settings in the types that pdmd uses, without those that are None. Raises UserError for a value of the
@@ -48,6 +50,11 @@ def checked(function: str, settings: Mapping[str, Any], known: Iterable[str]) ->
     for name in settings:
         check_known(f"{function}: unknown setting {name!r}", name, names)
     return converted(settings)
+
+
+def _as_seeds(name: str, seeds: Any) -> str:
+    """Return a number of seeds, or "max", as the command line has it."""
+    return seeds if isinstance(seeds, str) and seeds == MOST_SEEDS else str(as_int(name, seeds))
 
 
 def _one_or_more[T](name: str, values: Any, convert: Callable[[str, Any], T]) -> list[T]:
@@ -97,7 +104,8 @@ _SETTINGS_BY_CONVERTER: dict[Callable[[str, Any], Any], str] = {
     as_flag: "as_sets clips downscale dry_run fetch images lossless media_first most_must_pair needs_pairs quiet "
     "allow_swapped allow_undecided report_only prefers_earlier_batch_size reports same_seed "
     "until_decided with_teacher with_untrained",
-    as_int: "batch_size height limit seeds width",
+    as_int: "batch_size height limit width",
+    _as_seeds: "seeds",
     as_float: "guidance min_psnr min_ssim shift tolerance",
     _as_gates: "gates",
     _as_timesteps: "timesteps",

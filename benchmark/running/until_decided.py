@@ -18,6 +18,7 @@ from pdmd.errors import UserError
 from pdmd.io.console.terminal import log
 from pdmd.io.files import identity_without_path
 from pdmd.io.modes import ordinary_modes
+from pdmd.io.prompt_files.prompt_set import PromptSet
 from pdmd.io.records import differences
 
 from ..judge import TOO_EARLY, judge, judge_all
@@ -33,7 +34,7 @@ from ..report import write_report
 from ..results.provenance import without_folders
 from ..results.saved import read_saved
 from ..results.schema import STOPPED, Result, is_undistilled, save
-from ..samples.rounds import SEED_ROUNDS, Round, is_large_motion_suite, rounds_of
+from ..samples.rounds import MIN_PROMPTS_OVER_SEEDS, Round, most_seeds, rounds_of
 from ..suites import Suite, load_prompts
 from .models import sampled_seeds
 from .request import Request
@@ -79,34 +80,45 @@ def rounds_until_decided(session: Session, gates: Gates | None) -> Iterator[Work
 
 def planned_rounds(request: Request) -> list[Round]:
     """Return the rounds that a request may take, or [] if all its samples are made at once."""
-    prompt_sets = [
-        load_prompts(request.suite, model.domain, request.prompts, request.limit) for model in request.models
-    ]
-    prompt_count = max((len(prompts.prompts) for prompts in prompt_sets), default=0)
-    have_same_prompts = len({prompts.sha256 for prompts in prompt_sets}) == 1
-    may_add_seeds = is_large_motion_suite(request.suite.name, prompt_count) and not request.suite.has_chosen_seeds
-    seeds = _most_seeds(request) if may_add_seeds and have_same_prompts else 1
-    if seeds > 1:
-        return rounds_of(prompt_count, seeds, request.until_decided)
+    own_seeds, prompt_count = len(request.suite.seeds), _prompt_count(request)
+    may_add_seeds = prompt_count >= MIN_PROMPTS_OVER_SEEDS and not (request.suite.has_chosen_seeds or request.limit)
+    seeds = _last_seeds(request) if may_add_seeds else 0
+    if seeds > own_seeds:
+        return rounds_of(prompt_count, seeds, request.until_decided, own_seeds)
     return rounds_of(prompt_count) if request.until_decided else []
 
 
-def with_stored_seeds(request: Request) -> Request:
-    """Return the request with as many seeds as its stored base has, since a student that lacks seeds cannot pass.
+def with_planned_seeds(request: Request) -> Request:
+    """Return the request with the number of seeds that it takes, unless its rounds add the seeds as they are needed.
 
-    A model that is measured alone keeps the seeds of its earlier result, since it may be the base of other results. The
-    request stays as it is if --seeds has fixed the number, or if its rounds add the seeds as they are needed.
+    Against a stored base, that is the base's number: a student that lacks seeds cannot pass, and further seeds would
+    have no partners. A model that is measured alone keeps the seeds of its earlier result, since it may be the base of
+    other results.
     """
-    if not request.models or request.suite.has_chosen_seeds:
+    suite = request.suite
+    if not request.models or suite.has_chosen_seeds:
         return request
+    if suite.takes_most_seeds:
+        return replace(request, suite=suite.with_seeds(most_seeds(suite, _prompt_count(request))))
+    if largest_suite(request) != suite:  # its rounds add the seeds
+        return request
+    seeds = len(suite.seeds)
     if base := request.read_stored_base():
-        seeds = len(base.result.made.suite.seeds)
-    else:
-        seeds = _seeds_with_samples(request) if len(request.names) == 1 else 0
+        is_trial = bool(request.limit) and _prompt_count(request) < base.result.planned
+        base_seeds = len(base.result.made.suite.seeds) or seeds  # another tool's samples have no fixed number
+        seeds = max(min(seeds, base_seeds) if is_trial else base_seeds, suite.fewest_seeds)
+    elif len(request.names) == 1 and not request.limit:
+        seeds = max(seeds, _seeds_with_samples(request))
     seeds = request.shard.gather(seeds)[0]  # all ranks read the earlier result before rank 0 can move it
-    if seeds <= len(largest_suite(request).seeds):
-        return request
-    return replace(request, suite=request.suite.with_seeds(seeds))
+    return request if seeds == len(suite.seeds) else replace(request, suite=suite.with_seeds(seeds))
+
+
+def _prompt_sets(request: Request) -> list[PromptSet]:
+    return [load_prompts(request.suite, model.domain, request.prompts, request.limit) for model in request.models]
+
+
+def _prompt_count(request: Request) -> int:
+    return max((len(prompts.prompts) for prompts in _prompt_sets(request)), default=0)
 
 
 def _seeds_with_samples(request: Request) -> int:
@@ -133,14 +145,15 @@ def largest_suite(request: Request) -> Suite:
     return request.suite.with_seeds(rounds[-1].seeds) if rounds and rounds[-1].seeds else request.suite
 
 
-def _most_seeds(request: Request) -> int:
-    """Return how many seeds the students and their base can all have. It is 1 if nothing is judged."""
-    if request.media:  # another tool's samples cannot follow
-        return 1
+def _last_seeds(request: Request) -> int:
+    """Return how many seeds the students and their base can all have. It is 0 if nothing is judged."""
+    have_same_prompts = len({prompts.sha256 for prompts in _prompt_sets(request)}) == 1
+    if request.media or not have_same_prompts:  # another tool's samples cannot follow
+        return 0
     if request.base_file is None or request.base in request.names:
-        return SEED_ROUNDS[-1] if len(request.models) > 1 else 1
+        return most_seeds(request.suite, _prompt_count(request)) if len(request.models) > 1 else 0
     stored_base = request.read_stored_base()
-    return len(stored_base.result.made.suite.seeds) if stored_base else 1
+    return len(stored_base.result.made.suite.seeds) if stored_base else 0
 
 
 def _first_round_of_base(session: Session, name: str, rounds: Sequence[Round]) -> Round:
@@ -224,7 +237,8 @@ def _plan(rounds: Sequence[Round], base: str) -> str:
     plan = f"judging against {base} after {with_and(list(sizes))} prompts"
     if last.seeds:
         seeds = with_and(list(dict.fromkeys(str(round.seeds) for round in rounds)))
-        return f"{plan} with {seeds} seeds: {first.prompts} to {last.prompts * last.seeds:,} clips a model"
+        fewest, most = first.prompts * first.seeds, last.prompts * last.seeds
+        return f"{plan} with {seeds} seeds: {fewest} to {most:,} samples a model"
     if len(rounds) == 1:
         return f"{plan}, which are too few to stop early"
     return f"{plan}; a model can only pass in the last round"

@@ -1,8 +1,9 @@
 """Plans the rounds of `pdmd bench`: their prompts, their seeds, and their shares of the error rates.
 
-After each round, the benchmark judges the student against its base, and goes on only if the verdict is still open. A
-large suite of motion has rounds of 1, 2 and 4 seeds. Each of their verdicts is another chance to fail a good model or
-to pass a bad one, so they split the error rates that a single verdict would have.
+After each round, the benchmark judges the student against its base, and goes on only if the verdict is still open. With
+at least 20 prompts, each round doubles the seeds, up to 880 samples a model. For example, 220 prompts have rounds of 1,
+2 and 4 seeds, and 48 prompts have 1, 2, 4, 8, 16 and 18. Each verdict is another chance to fail a good model or to pass
+a bad one, so the rounds split the error rates that a single verdict would have.
 
 --until-decided adds early rounds before these, which end after 16, 32, 64 and 128 prompts. An early round can only fail
 a model. It leaves the later rounds as they are, so whatever passes with the option also passes without it.
@@ -16,18 +17,18 @@ from itertools import chain, zip_longest
 
 from pdmd.io.prompt_files.prompt_set import PromptSet
 
-from ..suites import FIRST_FRAMES, MOTION, Suite
+from ..suites import Suite
 
 #: With --until-decided, the numbers of prompts after which a model is judged before it has all.
 EARLY_ROUNDS = 16, 32, 64, 128
-#: The numbers of seeds after which a model is judged. Against a stored base, the last round has the base's number.
-SEED_ROUNDS = 1, 2, 4
-#: Each round of seeds but the last gets this share of the error rates, and the last round gets the rest (Bonferroni).
-SEED_ROUND_SHARE = 0.1
+#: The rounds add seeds up to this many samples of each model. Against a stored base, they go as far as its seeds.
+MAX_SAMPLES = 880
+#: The rounds of seeds before the last split this share of the error rates, and the last gets the rest (Bonferroni).
+SEED_ROUNDS_SHARE = 0.2
 #: Each early round may add this share to the rate of false alarms.
 EARLY_SHARE = 0.05
-#: The loss on fewer prompts says little about a model, so their interval stays over prompts.
-MIN_PROMPTS_OVER_SEEDS = 100
+#: The loss on fewer prompts says little about a model, so they get no further seeds, and an interval over prompts.
+MIN_PROMPTS_OVER_SEEDS = 20
 #: A key in the record of a result's prompts. It says how many prompts the last round would have. Results that were
 #: measured without --until-decided lack this key.
 PLANNED = "planned"
@@ -72,25 +73,38 @@ class Round:
     @property
     def error_share(self) -> float:
         """Return the share of the error rates that this round's verdict may use. The shares of the rounds with all
-        prompts add up to 1."""
+        prompts add up to at most 1."""
         if self.is_early:
             return EARLY_SHARE
+        earlier_rounds = len(_doublings(1, below=self.planned_seeds))
         if self.lacks_seeds:
-            return SEED_ROUND_SHARE
-        return 1 - SEED_ROUND_SHARE * sum(count < self.planned_seeds for count in SEED_ROUNDS)
+            return SEED_ROUNDS_SHARE / earlier_rounds
+        return 1 - SEED_ROUNDS_SHARE if earlier_rounds else 1.0
 
 
-def rounds_of(planned: int, planned_seeds: int = 0, until_decided: bool = True) -> list[Round]:
+def rounds_of(planned: int, planned_seeds: int = 0, until_decided: bool = True, first_seeds: int = 1) -> list[Round]:
     """Return the rounds that first add prompts, if `until_decided`, and then seeds, unless `planned_seeds` is 0."""
     sizes = [size for size in EARLY_ROUNDS if until_decided and size < planned]
-    seed_counts = [count for count in SEED_ROUNDS if count < planned_seeds] + [planned_seeds]
+    # Every round adds at least `first_seeds`, so that it ends with a whole group of seeds (seed_groups.py).
+    seed_counts = [*_doublings(first_seeds, below=planned_seeds - first_seeds + 1), planned_seeds]
     rounds = [Round(size, planned, seed_counts[0], planned_seeds, until_decided) for size in sizes]
     return rounds + [Round(planned, planned, count, planned_seeds, until_decided) for count in seed_counts]
 
 
-def is_large_motion_suite(suite: str, prompts: int) -> bool:
-    """Return whether a suite with this many prompts is judged over seeds, once it has several."""
-    return suite in (MOTION.name, FIRST_FRAMES) and prompts >= MIN_PROMPTS_OVER_SEEDS
+def _doublings(first: int, below: int) -> list[int]:
+    counts = []
+    while first < below:
+        counts.append(first)
+        first *= 2
+    return counts
+
+
+def most_seeds(suite: Suite, prompts: int) -> int:
+    """Return the seeds of the last round for this many prompts. It is a multiple of the suite's own number of seeds."""
+    own_seeds = suite.own_seed_count
+    if prompts < MIN_PROMPTS_OVER_SEEDS:
+        return own_seeds
+    return own_seeds * max(1, MAX_SAMPLES // (prompts * own_seeds))
 
 
 def ids_in(round: Round, prompts: PromptSet, suite: Suite, batch_size: int) -> frozenset[str]:
@@ -103,9 +117,7 @@ def ids_in(round: Round, prompts: PromptSet, suite: Suite, batch_size: int) -> f
     if prompts.is_shipped:
         ordered = list(prompts.prompts)
     else:
-        # If the user has changed the number of seeds, `seed_stride` still has the suite's own number.
-        seeds_per_prompt = suite.seed_stride or len(suite.seeds)
-        slice_size = batch_size // math.gcd(batch_size, seeds_per_prompt)
+        slice_size = batch_size // math.gcd(batch_size, suite.own_seed_count)
         ordered = []
         for start in _spread(range(0, len(prompts.prompts), slice_size), random.Random(0)):
             ordered += prompts.prompts[start : start + slice_size]

@@ -22,6 +22,7 @@ from .frame_format import size_in_words
 from .inventory import Inventory
 from .manifest import MANIFEST_FILE, Sample, read_manifest
 from .record import GenerationRecord
+from .seed_groups import in_groups
 from .speed import Speed
 
 
@@ -98,6 +99,11 @@ class SampleFolder:
     def reader(self) -> Reader | None:
         """Return the reader, which recognises what a test world's samples show. Other samples have none."""
         return domain_of(self.domain).reader
+
+    @property
+    def group_seeds(self) -> int:
+        """Return how many samples each group of a prompt's images needs at least (seed_groups.py)."""
+        return len(in_groups(range(self.seeds))[0])
 
     @property
     def has_seeds(self) -> bool:

@@ -1,9 +1,9 @@
-"""Measures all images of one prompt, for a suite that scores images, such as `diversity`. score.py calls it.
+"""Measures the images of one prompt, for a suite that scores images, such as `diversity`. score.py calls it.
 
 A metric's formula is of one of three kinds:
 
     of_sample  gets one image, as for sharpness. The prompt's value is the mean over its images
-    of_seeds   gets all images of the prompt, one for each seed, as for their LPIPS distance to each other
+    of_seeds   gets a group of the prompt's images, one for each seed, as for their LPIPS distance to each other
     of_folder  gets the thumbnails of all images in the folder. It runs last, in `score_among_all`
 
 Each image's values go into its Item, and the prompt's values into a PromptScore. `record` calls a formula and stores
@@ -30,8 +30,9 @@ from ..metrics.common.inputs import PAIRS, SampleView, SeedsView
 from ..metrics.table import BUILT_IN
 from ..results.embeddings import DINOV3
 from ..samples.black import skipped_as_black
-from ..samples.manifest import Sample
+from ..samples.manifest import Sample, grouped
 from ..samples.sample_folder import SampleFolder
+from ..samples.seed_groups import OF_GROUP
 from . import world
 from .items import Item, PromptScore, error_of, record
 from .kept_frames import KeptFrames
@@ -70,7 +71,7 @@ def score_images(
                 record(item, metric.name, formula)
 
     # An incomplete prompt gets no values. Its other images still get theirs for each pair, which a comparison can use.
-    problem = why_incomplete(prompt.items, folder.seeds)
+    problem = why_incomplete(prompt.items, folder.group_seeds)
     readable = [item for item in prompt.items if "image" not in item.problems]
     have_one_size = len({picture.shape for picture in pictures}) == 1
     for metric in metrics:
@@ -87,6 +88,39 @@ def score_images(
             record(prompt, metric.name, partial(seed_mean, items, metric.name))
     if problem:
         prompt.values, prompt.problems = {}, dict.fromkeys((metric.name for metric in metrics), problem)
+    return prompt
+
+
+def joined_by_prompt(groups: Sequence[PromptScore], folder: SampleFolder, scorer: Scorer) -> list[PromptScore]:
+    """Return one score for each prompt, with the means of its groups' values. Clips stay as they are."""
+    if scorer.scores_clips:
+        return list(groups)
+    metrics = scorer.metrics_for(folder)
+    prompts = []
+    for parts in grouped(groups, lambda group: group.id).values():
+        prompt = parts[0] if len(parts) == 1 else _joined(parts, metrics)
+        if problem := why_incomplete(prompt.items, folder.seeds):
+            prompt.values, prompt.problems = {}, dict.fromkeys((metric.name for metric in metrics), problem)
+        prompts.append(prompt)
+    return prompts
+
+
+def _joined(groups: Sequence[PromptScore], metrics: Sequence[ActiveMetric]) -> PromptScore:
+    """Return the score of a prompt with several groups. Each image keeps its group's diversity, for comparisons."""
+    prompt = PromptScore([item for group in groups for item in group.items])
+    for group in groups:
+        prompt.problems |= group.problems
+    for metric in metrics:
+        values = []
+        for group in groups:
+            if metric.name not in group.values:
+                continue
+            for item in group.items:
+                values.append(group.values[metric.name])
+                if metric.spec.of_seeds:
+                    item.facts[metric.name + OF_GROUP] = group.values[metric.name]
+        if len(values) == len(prompt.items):
+            prompt.values[metric.name] = mean(values)
     return prompt
 
 

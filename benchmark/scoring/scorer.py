@@ -35,6 +35,7 @@ from ..metrics.table import METRICS
 from ..results import provenance
 from ..samples.manifest import Sample, grouped
 from ..samples.sample_folder import SampleFolder
+from ..samples.seed_groups import in_groups
 from ..suites import NO_PROMPTS, Suite
 from .blank_frames import flow_provenance
 from .cache import Rows, ScoreCache
@@ -141,10 +142,13 @@ class Scorer:
         return self.networks.get(domain_of(folder.domain).encoder or "")
 
     def groups(self, folder: SampleFolder) -> list[list[Sample]]:
-        """Return the groups of samples that are scored together: each clip by itself, or the images of each prompt."""
+        """Return the samples that are scored together: each clip by itself, or a prompt's images in eights."""
         if self.scores_clips:
             return [[sample] for sample in folder.samples]
-        return [*grouped(folder.samples, lambda sample: sample.id).values()]
+        groups = []
+        for samples in grouped(folder.samples, lambda sample: sample.id).values():
+            groups += map(list, in_groups(samples))
+        return groups
 
     def named_metrics(self, domain: str) -> list[str]:
         """Return the metrics that are asked for and that fit a domain, whether or not their networks are loaded."""
@@ -242,7 +246,7 @@ class Scorer:
         reader = folder.reader
         if reader and reader.choices_name != reader.name:
             versions[reader.name] = reader.choices_name
-        seeds = 1 if self.scores_clips else folder.seeds
+        seeds = 1 if self.scores_clips else folder.group_seeds
         by_path = any(metric.user for metric in metrics)  # a user's metric may read what lies beside a sample's file
         return ScoreCache(self.provenance(folder, metrics), versions, seeds, self.gathered, by_path)
 

@@ -58,7 +58,7 @@ REPLACED = {
     "--processes 8": "--processes 2",
     "--nproc-per-node 8": "--standalone --nproc-per-node 2",
     "pip install nox && nox": "nox --no-venv --no-install",
-    "--seeds 4 --out bench": "--out bench",  # the baselines of docs/ci.md
+    "--seeds max --out bench": "--out bench",  # the baselines of docs/ci.md
     "generator_steps=1200": "generator_steps=6",
     "--out runs/paper-": "--set 'sizes=[32x32]' --set frames=5 --out runs/paper-",
 }

@@ -194,6 +194,9 @@ def test_the_commands_of_a_page(page: str, terminal, stand_in) -> None:
         (documented,) = re.findall(r"new\.mp4 against .*", (ROOT / page).read_text(encoding="utf-8"))
         assert pair.code == 1, pair
         assert documented in pair.prose
+    if page == "docs/ci.md":  # both suites share the folder bench/
+        (of_diversity,) = [screen for screen in shown if "--base baseline-diversity" in screen.command]
+        assert of_diversity.code == 0, of_diversity
     if page == TUTORIAL:
         check_tutorial(shown, terminal.folder)
     if page == "docs/train.md":  # so what an unconditional training suggests has run, too

@@ -28,11 +28,15 @@ def on_a_cpu(line: str, student: str) -> list[str]:
         "runs/wan": f"{student}.py:make",
         "bench/wan": f"bench/{student}-make",
         "mine.py": f"{student}.py",
-        "--seeds 4": "--seeds 2",
+        "bench/diversity/wan": f"bench/diversity/{student}-make",
+        "--seeds max": "--seeds 2",
+        "--clips": "--clips --without lpips --without dinov3_similarity",
         " --device cuda": " --limit 8 --flow dis-2 --without content",
     }
     for old, new in replacements.items():
         line = line.replace(old, new)
+    if "--suite diversity" in line:
+        line = line.replace(" --flow dis-2", "")
     return shlex.split(line)[1:]
 
 
@@ -49,6 +53,7 @@ def test_the_commands_in_their_order(cli, tmp_path, capfd, student: str, speed: 
     assert codes == {
         "Store a baseline": [0, 0],
         "Judge each model": [code],
+        "Judge diversity too": [0, 0, 0],
         "Update the baseline": [0, code],
         "Watch the metrics over time": [0],
     }
@@ -69,10 +74,11 @@ def gitlab_job() -> dict:
     return dict(yaml.safe_load(documented_code(PAGE, "script:"))["motion"])
 
 
-def test_every_baseline_has_four_seeds_and_every_verdict_the_gates_file() -> None:
+def test_every_baseline_has_enough_seeds_and_every_verdict_on_motion_the_gates_file() -> None:
     text = (ROOT / PAGE).read_text(encoding="utf-8").replace("\\\n", " ")
     for line in re.findall(r"^ {4}.*pdmd bench .*", text, re.MULTILINE):
-        assert ("--gates gates.toml" if "--base" in line else "--seeds 4 ") in line
+        assert "--base" in line or "--seeds max " in line
+        assert ("--gates gates.toml" in line) == ("--base" in line and "--suite motion" in line)
 
 
 def test_the_action_runs_the_command_of_the_gitlab_job() -> None:

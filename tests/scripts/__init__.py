@@ -11,7 +11,7 @@ To generate a page or a file:
     ship_sets, train_tiny_sd, real_results                       data that the package or the tests carry
 
 To measure the figures that describe pdmd as it is:
-    the gates      motion_verdicts, gate_error_rates, flow_gate, early_verdicts, verdicts/
+    the gates      motion_verdicts, diversity_verdicts, gate_error_rates, flow_gate, early_verdicts, verdicts/
     the artefacts  viewer_check, labelled_pairs
     the metrics    subject_motion, slowed_clips
     real students  real_students, real_corrections

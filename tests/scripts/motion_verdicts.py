@@ -1,9 +1,9 @@
-"""How often the verdict on a large suite of motion is right, and how many clips it takes: the table in reports/gates.
+"""How often the verdict on motion is right, and how many clips it takes: the table in reports/gates.
 
-    python -m tests.scripts.motion_verdicts [--runs N] [--seeds N] [--until-decided]
+    python -m tests.scripts.motion_verdicts [--runs N] [--prompts N] [--seeds N] [--until-decided]
 
-Prompts and seeds scatter separately, as in the published clips of three students (reports/real). Each of 220 simulated
-prompts takes the two models' means of a real prompt. Each of its clips adds the deviation of a real clip from its
+Prompts and seeds scatter separately, as in the published clips of three students (reports/real). Each simulated prompt
+takes the two models' means of a real prompt. Each of its clips adds the deviation of a real clip from its
 prompt's mean. The student's flow is then scaled to a known loss on these prompts, and nothing else is lost. pdmd's
 default gates and counts judge the clips round by round.
 """
@@ -25,7 +25,7 @@ from scipy import optimize
 from pdmd.benchmark import stats
 from pdmd.benchmark.artefacts.faults import detectors, find_artefacts
 from pdmd.benchmark.judge import for_round
-from pdmd.benchmark.judging.align.motion_values import values_by_clip
+from pdmd.benchmark.judging.align.over_seeds import values_by_seed
 from pdmd.benchmark.judging.align.values import align
 from pdmd.benchmark.judging.checks import FAILED, PASSED, UNDECIDED, worst
 from pdmd.benchmark.judging.counts.count_rules import decide_artefacts
@@ -38,7 +38,8 @@ from pdmd.benchmark.metrics.optical_flow import MAX_SLOW_DRIFT
 from pdmd.benchmark.metrics.table import FLOW, SHARPNESS, spec
 from pdmd.benchmark.render.formats.markdown_text import grid
 from pdmd.benchmark.results.provenance import commit_text
-from pdmd.benchmark.samples.rounds import SEED_ROUNDS, Round, rounds_of
+from pdmd.benchmark.samples.rounds import Round, most_seeds, rounds_of
+from pdmd.benchmark.suites import MOTION
 
 REAL = Path(__file__).parents[2] / "reports" / "real"
 #: The archive and the folder of each published student.
@@ -48,7 +49,10 @@ STUDENTS = {
     "VSD": ("excerpts.tar.xz", "dollar-seeds/vsd"),
 }
 ROWS = MEAN, TYPICAL, BOTH = "mean", "typical", "both"  # the rows of the flow that have the loss
-LOSSES = 0.0, 0.1, 0.2, 0.3
+#: The losses as multiples of the margin, with the titles of their columns.
+MARGINS = {0.0: "no loss", 0.5: "half the margin", 1.0: "the margin", 2.0: "twice the margin"}
+FLOW_MARGIN = 0.2
+LOSSES = [FLOW_MARGIN * multiple for multiple in MARGINS]
 #: The default gates that the published clips have no values for. They lose nothing, but take their share of the errors.
 UNMEASURED = "prompt_match", "content", "prompts_alike", "imaging_quality"
 PROMPTS, RUNS = 220, 400
@@ -89,9 +93,9 @@ class Scatter:
         centre = self.means.mean(axis=0)
         return replace(self, means=centre + factors * (self.means - centre))
 
-    def suite(self, rng: np.random.Generator) -> np.ndarray:
-        """Draw the prompts of a suite, and return every clip that each of them can have (PROMPTS, clips, 2)."""
-        return rng.choice(self.means, PROMPTS)[:, None] + self.deviations
+    def suite(self, rng: np.random.Generator, prompts: int) -> np.ndarray:
+        """Draw the prompts of a suite, and return every clip that each of them can have (prompts, clips, 2)."""
+        return rng.choice(self.means, prompts)[:, None] + self.deviations
 
 
 @dataclass(frozen=True)
@@ -115,7 +119,7 @@ def read_published(name: str) -> Published:
         files.extractall(temporary, [file for file in files if file.name.startswith(f"{student}/")], filter="data")
         folder = Path(temporary, student)
         aligned = align(folder / "base", folder / folder.name)
-        by_clip = values_by_clip(aligned.results, [values.metric for values in aligned.values])
+        by_clip = values_by_seed(aligned.results)
 
     scatters = {}
     for values in by_clip.values():
@@ -146,7 +150,7 @@ def _is_ratio(metric: str) -> bool:
 
 def mirrored(suite: np.ndarray) -> np.ndarray:
     """Return a suite on which both models are exactly equal: its second half is its first, with the sides swapped."""
-    half = suite[: PROMPTS // 2]
+    half = suite[: len(suite) // 2]
     return np.concatenate([half, half[..., ::-1]])
 
 
@@ -179,24 +183,24 @@ def with_loss(flows: np.ndarray, row: str, loss: float) -> np.ndarray:
 
 
 def sampled(suite: np.ndarray, draws: np.ndarray) -> np.ndarray:
-    """Return the clips (PROMPTS, seeds, 2) that the `draws` (PROMPTS, seeds), between 0 and 1, pick from a suite."""
-    return suite[np.arange(PROMPTS)[:, None], (draws * suite.shape[1]).astype(int)]
+    """Return the clips (prompts, seeds, 2) that the `draws` (prompts, seeds), between 0 and 1, pick from a suite."""
+    return suite[np.arange(len(suite))[:, None], (draws * suite.shape[1]).astype(int)]
 
 
 # The verdict
 
 
 def part_of(round: Round, order: np.ndarray) -> tuple[np.ndarray, slice]:
-    """Return the index of a round's clips in an array (PROMPTS, seeds). The rounds take the prompts in this `order`."""
+    """Return the index of a round's clips in an array (prompts, seeds). The rounds take the prompts in this `order`."""
     return np.sort(order[: round.prompts]), slice(round.seeds or None)
 
 
-def paired(metric: str, clips: np.ndarray, gain: np.ndarray | None = None) -> PairedValues:
+def paired(metric: str, clips: np.ndarray, gain: np.ndarray | None = None, over_prompts: bool = False) -> PairedValues:
     """Return the values of these clips (prompts, seeds, 2) as a comparison has them. `gain` is that of the contrast."""
     prompts, seeds, _ = clips.shape
     by_prompt = PairedValues(metric, spec(metric).direction, *clips.mean(axis=1).T)
     by_prompt = replace(by_prompt, contrast_gain=None if gain is None else gain.mean(axis=1))
-    if seeds == 1 or prompts < PROMPTS:
+    if seeds == 1 or over_prompts:
         return by_prompt
     halves = Halves(np.arange(prompts).repeat(seeds), np.tile(np.arange(seeds), prompts), seeds)
     by_clip = PairedValues(metric, by_prompt.direction, *clips.reshape(-1, 2).T, halves=halves)
@@ -212,16 +216,16 @@ def status_of_gates(gates: Gates, values: Sequence[PairedValues], all_rows: int)
 
 @dataclass(frozen=True)
 class Rest:
-    """What a run measures besides the flow. The arrays are (PROMPTS, seeds, 2), and `gain` lacks the last axis."""
+    """What a run measures besides the flow. The arrays are (prompts, seeds, 2), and `gain` lacks the last axis."""
 
     clips: Mapping[str, np.ndarray]
     gain: np.ndarray
     artefacts: Mapping[str, np.ndarray]
 
     @staticmethod
-    def drawn(published: Published, seeds: int, rng: np.random.Generator) -> Rest:
+    def drawn(published: Published, prompts: int, seeds: int, rng: np.random.Generator) -> Rest:
         def draw(scatter: Scatter) -> np.ndarray:
-            return sampled(mirrored(scatter.suite(rng)), rng.random((PROMPTS, seeds)))
+            return sampled(mirrored(scatter.suite(rng, prompts)), rng.random((prompts, seeds)))
 
         clips = {}
         for metric, scatter in published.others.items():
@@ -230,7 +234,7 @@ class Rest:
                 clips[metric] = clips[metric].clip(0, 1).round()
         contrast = draw(published.contrast)
 
-        draws, is_swapped = rng.random((PROMPTS, seeds)), rng.random((PROMPTS, seeds, 1)) < 0.5
+        draws, is_swapped = rng.random((prompts, seeds)), rng.random((prompts, seeds, 1)) < 0.5
         artefacts = {}
         for name, pairs in published.artefacts.items():
             sides = pairs[(draws * len(pairs)).astype(int)]
@@ -246,7 +250,8 @@ class Rest:
         part = part_of(round, order)
         values = []
         for metric, clips in self.clips.items():
-            values.append(paired(metric, clips[part], self.gain[part] if metric == SHARPNESS else None))
+            gain = self.gain[part] if metric == SHARPNESS else None
+            values.append(paired(metric, clips[part], gain, round.is_early))
         counts = {}
         for name, clips in self.artefacts.items():
             base, student = clips[part].reshape(-1, 2).T
@@ -263,26 +268,32 @@ def run(
 ) -> tuple[str, int]:
     """Return the verdict on the rounds' `flows` (prompts, seeds, 2), and how many clips each model has made for it."""
     for round, clips in flows.items():
-        verdict = worst([status_of_gates(for_round(gates, round), [paired(FLOW, clips)], rows), status_of_rest(round)])
+        of_flow = status_of_gates(for_round(gates, round), [paired(FLOW, clips, over_prompts=round.is_early)], rows)
+        verdict = worst([of_flow, status_of_rest(round)])
         if verdict == FAILED or (verdict == PASSED and not round.is_early):
             break
     return verdict, clips[..., 0].size
 
 
 def simulate(
-    published: Published, cases: Sequence[tuple[str, float]], runs: int, seeds: int = 0, until_decided: bool = False
+    published: Published,
+    cases: Sequence[tuple[str, float]],
+    runs: int,
+    prompts: int = PROMPTS,
+    seeds: int = 0,
+    until_decided: bool = False,
 ) -> dict[tuple[str, float], list[tuple[str, int]]]:
     """Return the verdict and the clips of each run, for each case of a row and its loss. `seeds` is as --seeds."""
     rng, gates = np.random.default_rng(0), default_gates("motion")
-    rounds = rounds_of(PROMPTS, 0 if seeds else SEED_ROUNDS[-1], until_decided)
-    seeds = seeds or SEED_ROUNDS[-1]
+    rounds = rounds_of(prompts, 0 if seeds else most_seeds(MOTION, prompts), until_decided)
+    seeds = seeds or rounds[-1].seeds
     results: dict[tuple[str, float], list[tuple[str, int]]] = {case: [] for case in cases}
     for number in range(runs):
         if number % RUNS_OF_A_SUITE == 0:
-            flows = published.flow.suite(rng)
+            flows = published.flow.suite(rng, prompts)
             suites = {case: with_loss(flows, *case) for case in cases}
-        rest, draws = Rest.drawn(published, seeds, rng), rng.random((PROMPTS, seeds))
-        order = np.random.default_rng(number).permutation(PROMPTS)
+        rest, draws = Rest.drawn(published, prompts, seeds, rng), rng.random((prompts, seeds))
+        order = np.random.default_rng(number).permutation(prompts)
         status_of_rest = cache(partial(rest.status, gates, order))  # the same for all cases
         for case, suite in suites.items():
             clips = np.exp(sampled(suite, draws))
@@ -302,28 +313,31 @@ def quick_subsets() -> AbstractContextManager[object]:
     return mock.patch.multiple(stats, _subset_sums=sums, MAX_SUBSET_POWER=stats.SUBSET_POWER)
 
 
-def table_rows(runs: int, seeds: int, until_decided: bool) -> Iterator[list[str]]:
+def table_rows(runs: int, prompts: int, seeds: int, until_decided: bool) -> Iterator[list[str]]:
     for name in STUDENTS:
-        results = simulate(read_published(name), list(product(ROWS, LOSSES)), runs, seeds, until_decided)
+        results = simulate(read_published(name), list(product(ROWS, LOSSES)), runs, prompts, seeds, until_decided)
         for row in ROWS:
-            cells = []
-            for loss in LOSSES:
-                verdicts, clips = zip(*results[row, loss], strict=True)
-                percents = [f"{100 * verdicts.count(verdict) / runs:.0f}" for verdict in (PASSED, UNDECIDED, FAILED)]
-                cells.append(f"{' / '.join(percents)} ({np.mean(clips):.0f})")
-            yield [name, row, *cells]
+            yield [name, row, *(cell_of(results[row, loss]) for loss in LOSSES)]
 
 
-def main(runs: int, seeds: int, until_decided: bool) -> None:
-    head = ["scatter of", "row with the loss", *(f"loses {100 * loss:.0f} %" for loss in LOSSES)]
+def cell_of(runs: Sequence[tuple[str, int]]) -> str:
+    """Return the per cent of the runs that passed, stayed undecided and failed, and their mean number of samples."""
+    verdicts, samples = zip(*runs, strict=True)
+    percents = [f"{100 * verdicts.count(verdict) / len(runs):.0f}" for verdict in (PASSED, UNDECIDED, FAILED)]
+    return f"{' / '.join(percents)} ({np.mean(samples):.0f})"
+
+
+def main(runs: int, prompts: int, seeds: int, until_decided: bool) -> None:
+    head = ["scatter of", "row with the loss", *MARGINS.values()]
     with quick_subsets():
-        print(grid(head, table_rows(runs, seeds, until_decided)))
+        print(grid(head, table_rows(runs, prompts, seeds, until_decided)))
     print(f"\nPer cent passed / undecided / failed (mean clips) of {runs} runs, at commit {commit_text()}.")
 
 
 if __name__ == "__main__":
     parser = argparse.ArgumentParser()
     parser.add_argument("--runs", type=int, default=RUNS)
+    parser.add_argument("--prompts", type=int, default=PROMPTS)
     parser.add_argument("--seeds", type=int, default=0)
     parser.add_argument("--until-decided", action="store_true")
     main(**vars(parser.parse_args()))

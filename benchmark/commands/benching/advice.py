@@ -24,7 +24,7 @@ from pdmd.train.memory.machine import HOUR, duration, read_gpus, typical_gpu
 from ...results.schema import Result, is_teacher, is_undistilled, load
 from ...results.stale import why_stale
 from ...running.request import Request
-from ...running.until_decided import largest_suite
+from ...running.until_decided import largest_suite, with_planned_seeds
 from ...suites import DIVERSITY, load_prompts
 from .options import Options
 
@@ -38,6 +38,7 @@ DEFAULT_TEACHER_CALLS = 80
 def say_cost(requests: Sequence[Request], models: Sequence[PlannedModel], dtype: str) -> None:
     """Say how many samples each model makes, and at what NFE. If the models are large enough to keep a GPU busy, add
     their time and price. A second line gives the most, if undecided verdicts would get more seeds."""
+    requests = [with_planned_seeds(request) if request.suite.takes_most_seeds else request for request in requests]
     least = _cost(requests, models, dtype)
     most = _cost([replace(request, suite=largest_suite(request)) for request in requests], models, dtype)
     show(f"cost: {least}")

@@ -34,13 +34,11 @@ from ...results.stored_user_metrics import advice_to_measure_again, option_for, 
 from ...running.request import Request, suite_in
 from ...samples.folder import Folder
 from ...samples.frame_format import format_of
-from ...suites import FIRST_FRAMES, MOTION, load_prompts
+from ...suites import MOST_SEEDS, load_prompts
 
 if TYPE_CHECKING:
     from pdmd.sample import Model
 
-#: A baseline of motion gets this many seeds, because a benchmark can add seeds only as far as its base has them.
-BASELINE_SEEDS = 4
 #: The options that the command for a missing baseline leaves out, each with its number of values.
 JUDGING_OPTIONS = {
     **dict.fromkeys(("--base", "--gates", "--seeds", "--markdown", "--junit", "--html", "--json"), 1),
@@ -165,11 +163,10 @@ def _advice_for_missing_base(request: Request, base: str) -> str:
 
 def _how_to_measure_baseline(request: Request) -> str:
     """Return the words before the command that accepts a first baseline: this command, without its judging."""
-    seeds = len(request.suite.seeds)
-    if request.suite.name in (MOTION.name, FIRST_FRAMES):
-        seeds = max(seeds, BASELINE_SEEDS)
+    # A job adds seeds only as far as its baseline has them.
+    seeds = len(request.suite.seeds) if request.suite.has_chosen_seeds else MOST_SEEDS
     if not re.match(r"(python -m )?pdmd(\.exe)? bench\b", request.command):  # a call from Python
-        return f"measure it without a base{f' and with seeds={seeds}' if request.models else ''}, and run"
+        return f"measure it without a base{f' and with seeds={seeds!r}' if request.models else ''}, and run"
     words = []
     remaining = iter(shlex.split(request.command))
     for word in remaining:

@@ -2,11 +2,12 @@
 once. Each check raises UserError.
 """
 
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from pdmd.errors import UserError, check_known, check_number, nearest, warn
 
-from ...suites import ALL, MOTION, SUITES, UNTRAINED_SOLVERS, Suite, get_suite, load_prompts
+from ...suites import ALL, MOST_SEEDS, MOTION, SUITES, UNTRAINED_SOLVERS, Suite, get_suite, load_prompts
 from .ignored import cases_of_options, refuse_unused
 from .options import Options
 
@@ -22,9 +23,19 @@ def checked_suites(options: Options) -> list[Suite]:
     names = SUITES if options.suite == ALL else [options.suite or _default_suite(options)]
     suites = [get_suite(name, options.clips) for name in names]
     if options.seeds is not None:
-        suites = [suite.with_seeds(options.seeds) for suite in suites]
+        suites = [_with_seeds(suite, options.seeds) for suite in suites]
     _check_inputs(options, suites[0])
     return suites
+
+
+def _with_seeds(suite: Suite, seeds: str) -> Suite:
+    if seeds == MOST_SEEDS:
+        return replace(suite, takes_most_seeds=True)
+    try:
+        count = int(seeds)
+    except ValueError:
+        raise UserError(f"--seeds {seeds!r} is no number; give a whole number, or {MOST_SEEDS}") from None
+    return suite.with_seeds(count)
 
 
 def _default_suite(options: Options) -> str:

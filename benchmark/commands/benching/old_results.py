@@ -103,7 +103,8 @@ def _folders_to_replace(options: Options, suites: Sequence[Suite]) -> list[Path]
     folders = []
     for suite in suite_names:
         with suppress(OSError):  # the benchmark's own check of --out reports it
-            folders += [path for path in options.folder_of(suite).glob("*/") if _is_named(path, suite, options)]
+            out = options.folder_of(suite)  # a second suite in the same --out has a subfolder
+            folders += [path for path in (*out.glob("*/"), *out.glob(f"{suite}/*/")) if _is_named(path, suite, options)]
     return folders
 
 

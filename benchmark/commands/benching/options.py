@@ -166,11 +166,11 @@ class Options:
         ),
     ] = None
     seeds: Annotated[
-        int | None,
+        str | None,
         typer.Option(
             metavar="N",
-            help="A fixed number of samples for each prompt.  [8 for diversity, 2 for text, or else 1; for motion, "
-            "up to 4 while a verdict is undecided; up to a stored base's]",
+            help="A fixed number of samples for each prompt, or max for as many as a verdict may need.  [8 for "
+            "diversity, 2 for text, or else 1; doubled while a verdict is undecided; up to a stored base's]",
         ),
     ] = None
     dynamic_degree: Annotated[

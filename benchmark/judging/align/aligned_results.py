@@ -31,7 +31,9 @@ from ...results.stored_user_metrics import NAME_THE_PROMPTS, advice_to_measure_a
 from ...samples.frame_format import format_of, how_to_match, is_readable, nearly
 from ...samples.manifest import grouped
 from ...samples.matching.pairing import JointTable, without_common_seed
-from ...samples.rounds import is_large_motion_suite
+from ...samples.rounds import MIN_PROMPTS_OVER_SEEDS, most_seeds
+from ...samples.seed_groups import GROUP_SEEDS
+from ...suites import DIVERSITY, MOTION, SUITES
 from ..gate_files import SMALL_FRAMES
 from .comparability import Cause, Comparability, compare_records
 from .ledger import Ledger, ledger_of
@@ -140,40 +142,51 @@ class AlignedResults:
         other_noise = without_common_seed(self.base.samples, self.student.samples)
         return self.unpaired_prompts.union(self.moved_prompts, other_noise)
 
-    # Whether confidence intervals are over seeds. Usually they are over prompts, and show how a loss would vary with
-    # other prompts. For a whole large suite only the seeds are left to chance, so two halves of them are compared.
+    # Whether confidence intervals are over seeds. With few prompts or one seed they are over prompts, and show how a
+    # loss would vary with other prompts. Otherwise only the seeds are left to chance (../scales.py).
 
     @cached_property
-    def shared_seeds(self) -> dict[str, list[str]]:
-        """The seeds that both sides have, by prompt id. The seeds of unreadable samples count too."""
-        base, student = self.rows
-        seeds: dict[str, list[str]] = {}
-        for prompt, seed in base:
-            if (prompt, seed) in student:
-                seeds.setdefault(prompt, []).append(seed)
-        return seeds
+    def paired_seeds(self) -> dict[str, list[tuple[str, str]]]:
+        """The base's seed and the student's seed of each pair, by prompt id. Unreadable samples count too."""
+        partners: dict[str, dict[str, str]] = {}
+        for entry in self.ledger.entries:
+            if entry.base and entry.student and entry.cause is not ledger.Cause.NOT_LISTED:
+                partners.setdefault(entry.prompt, {}).setdefault(entry.base["seed"], entry.student["seed"])
+        return {prompt: list(by_seed.items()) for prompt, by_seed in partners.items()}
 
     @cached_property
     def seed_count(self) -> int:
-        """The largest number of `shared_seeds` that a prompt has."""
-        return max(map(len, self.shared_seeds.values()), default=0)
+        """The largest number of `paired_seeds` that a prompt has."""
+        return max(map(len, self.paired_seeds.values()), default=0)
+
+    @property
+    def seeds_per_draw(self) -> int:
+        """How many seeds give one independent value of a prompt, a "draw". That is a group for diversity."""
+        return GROUP_SEEDS if self.base.result.suite == DIVERSITY.name else 1
+
+    @property
+    def draw_count(self) -> int:
+        return self.seed_count // self.seeds_per_draw
+
+    @property
+    def has_enough_prompts(self) -> bool:
+        """Whether the prompts are enough for a verdict on just these prompts. Those that only one side lists count."""
+        prompts = max(len(self.base.by_prompt), len(self.student.by_prompt))
+        is_whole = self.base.result.has_prompts and not self.student.result.stopped_early
+        return is_whole and prompts >= MIN_PROMPTS_OVER_SEEDS
+
+    @property
+    def enough_seeds(self) -> int:
+        """The seeds with which only a loss near its margin stays undecided: those of a benchmark's last round."""
+        suite = SUITES.get(self.base.result.suite, MOTION)
+        return max(most_seeds(suite, len(self.student.by_prompt)), 2 * self.seeds_per_draw)
 
     @cached_property
-    def has_halves(self) -> bool:
-        """Whether each prompt's seeds can be split into two halves: there are several, and hardly any is absent."""
-        pair_count = sum(map(len, self.shared_seeds.values()))
-        fewest_pairs = (1 - MAX_ABSENT_SHARE) * self.seed_count * len(self.shared_seeds)
-        return self.seed_count > 1 and pair_count >= fewest_pairs
-
-    @property
-    def is_whole_large_suite(self) -> bool:
-        """Whether this is a large suite of motion, and the student was sampled with all its prompts."""
-        student = self.student.result
-        return is_large_motion_suite(student.suite, len(self.shared_seeds)) and not student.stopped_early
-
-    @property
     def is_over_seeds(self) -> bool:
-        return self.is_whole_large_suite and self.has_halves and not (self.unpaired_prompts or self.moved_prompts)
+        """Whether there are enough prompts, each with several draws, of which hardly any is absent."""
+        pair_count = sum(map(len, self.paired_seeds.values()))
+        is_complete = pair_count >= (1 - MAX_ABSENT_SHARE) * self.seed_count * len(self.paired_seeds)
+        return self.has_enough_prompts and self.draw_count > 1 and is_complete and not self.unpaired_prompts
 
     # Which prompts are left out for their size or frame rate
 

@@ -22,8 +22,9 @@ from ...metrics.diversity.seeds_alike import seeds_alike
 from ...metrics.quality.content import prompt_discrimination
 from ...metrics.quality.dinov3_likeness import likeness
 from ...metrics.table import LIKENESS, SIMILARITY, spec
-from ...results.saved import SavedResult
+from ...results.saved import SavedResult, seed_of
 from ...results.values import values as stored_values
+from ...samples.seed_groups import OF_GROUP, in_groups
 from ..paired_values import PairedValues
 from .aligned_results import AlignedResults
 from .paired_embeddings import MIN_CONTENT_PROMPTS, content_embeddings, judged_embeddings, load_embeddings
@@ -31,7 +32,7 @@ from .paired_embeddings import MIN_CONTENT_PROMPTS, content_embeddings, judged_e
 ROUNDING = 1e-4  # tolerance for a mean that is computed twice
 
 
-def pair_content(results: AlignedResults) -> list[PairedValues]:
+def pair_content(results: AlignedResults, across_prompts: bool) -> list[PairedValues]:
     """Return the paired values of those metrics of CONTENT for which there are enough prompts or seeds."""
     base, student = content_embeddings(results)
 
@@ -41,7 +42,7 @@ def pair_content(results: AlignedResults) -> list[PairedValues]:
         return PairedValues(metric, spec(metric).direction, in_base, in_student, tuple(prompts), spec(metric).unit)
 
     paired = []
-    if len(base) >= MIN_CONTENT_PROMPTS:
+    if across_prompts and len(base) >= MIN_CONTENT_PROMPTS:
         content = pair("content", partial(prompt_discrimination, base=list(base.values())), list(base))
         # With one sample for each prompt, the base's `content` compares each of its samples with itself.
         paired.append(replace(content, base_against_itself=all(len(by_seed) == 1 for by_seed in base.values())))
@@ -61,7 +62,7 @@ def pair_likeness(results: AlignedResults, similarity: PairedValues) -> PairedVa
     Raises UserError if a result's embeddings come from another run.
     """
     for saved in results.base, results.student:
-        _check_same_run(saved)
+        _check_same_run(saved.stored or saved)
     base, student = judged_embeddings(results, LIKENESS)
     to_base = np.array([likeness(student[prompt], base[prompt]) for prompt in similarity.ids])
     metric_spec = spec(LIKENESS)
@@ -71,8 +72,13 @@ def pair_likeness(results: AlignedResults, similarity: PairedValues) -> PairedVa
 def _check_same_run(saved: SavedResult) -> None:
     """Raise UserError unless a result's DINOv3 embeddings reproduce its stored similarities."""
     vectors = load_embeddings(saved, LIKENESS)
-    for prompt, value in stored_values(saved, SIMILARITY).means.items():
-        if prompt in vectors and math.isclose(likeness(vectors[prompt], vectors[prompt]), value, abs_tol=ROUNDING):
-            continue
-        file = saved.embeddings_file(LIKENESS)
-        raise UserError(f"{file} and the values of prompt {prompt} beside it are from different runs")
+    for prompt, stored in stored_values(saved, SIMILARITY).means.items():
+        by_seed, rows = vectors.get(prompt, {}), saved.by_prompt.get(prompt, [])
+        groups = in_groups(rows) if rows and SIMILARITY + OF_GROUP in rows[0] else [rows]
+        similarity = 0.0
+        for group in groups:
+            of_group = {seed: by_seed[seed] for seed in map(seed_of, group) if seed in by_seed}
+            similarity += likeness(of_group, of_group) * len(group) / len(rows) if len(of_group) > 1 else math.nan
+        if not math.isclose(similarity, stored, abs_tol=ROUNDING):
+            file = saved.embeddings_file(LIKENESS)
+            raise UserError(f"{file} and the values of prompt {prompt} beside it are from different runs")

@@ -13,6 +13,7 @@ from ...metrics.common.inputs import PAIRS
 from ...results.saved import Key, SavedResult
 from ...results.values import cell_number, prompt_means
 from ...samples.manifest import grouped
+from ...samples.seed_groups import OF_GROUP, in_groups
 from .aligned_results import AlignedResults
 from .ledger import Cause
 
@@ -51,14 +52,18 @@ def _computed_again(saved: SavedResult, metric: str, rows: Sequence[ItemRow]) ->
     files = {row["file"] for row in rows}
     stored_prompt = next(row["id"] for row in on_disk.items if row["file"] in files)
     siblings = on_disk.by_prompt[stored_prompt]
-    places = [place for place, row in enumerate(siblings) if row["file"] in files]
-    if len(places) < len(rows):  # pairing has put files into one prompt that were measured apart
+    if sum(row["file"] in files for row in siblings) < len(rows):  # pairing has joined files that were measured apart
         return math.nan
     cells = []
-    for place in places:
-        if metric in siblings[place]:
-            cells.append(siblings[place][metric])
-        else:  # the sample's value with each earlier sample of its prompt
-            by_place = dict(enumerate(siblings[place].get(metric + PAIRS, "").split()))
-            cells += [by_place.get(earlier, "") for earlier in places if earlier < place]
+    for group in in_groups(siblings):
+        places = [place for place, row in enumerate(group) if row["file"] in files]
+        for place in places:
+            row = group[place]
+            if metric in row:
+                cells.append(row[metric])
+            elif metric + PAIRS in row:  # the sample's value with each earlier sample of its group
+                by_place = dict(enumerate(row[metric + PAIRS].split()))
+                cells += [by_place.get(earlier, "") for earlier in places if earlier < place]
+            elif len(places) == len(group):
+                cells.append(row.get(metric + OF_GROUP, ""))
     return math.fsum(map(cell_number, cells)) / len(cells) if cells else math.nan

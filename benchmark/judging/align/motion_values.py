@@ -10,16 +10,11 @@
 from collections.abc import Sequence
 from dataclasses import replace
 
-import numpy as np
-
-from ...results.saved import SavedResult, key_of
 from ..corrections import Rule
 from ..paired_values import PairedValues
-from ..scales import Halves
 from .aligned_results import AlignedResults
 from .corrected_values import ON_FLOOR, corrected
 from .equal_noise import under_equal_noise
-from .pair_metrics import pair_stored
 from .subjects import compared_subject_motion
 
 
@@ -63,36 +58,3 @@ def _without_slow_drift(values: PairedValues, results: AlignedResults) -> Paired
         nearly_still -= set(samples.prompts[~samples.nearly_still].tolist())
     note = f"in {len(nearly_still)} of the prompts, both sides drift too slowly for anybody to see"
     return corrected(values, replace(values, nearly_still=frozenset(nearly_still)), Rule.SLOW_DRIFT, note)
-
-
-def values_by_clip(results: AlignedResults, metrics: Sequence[str]) -> dict[str, PairedValues]:
-    """Return the paired values of single clips, by metric, for those `metrics` that have a value for each clip.
-
-    For a whole large suite, the confidence interval is "over seeds": it compares two halves of each prompt's seeds. It
-    needs single clips, because the logarithm of a prompt's mean depends on how many seeds went into it.
-
-    So each clip becomes a prompt of its own, and is paired and corrected like any prompt. For example, the seed 1 of
-    "m003" becomes the prompt "m003/1". The field `halves` then says which prompt and seed each clip came from.
-    """
-    base = results.base
-    clips = replace(results, base=_clips_as_prompts(base), student=_clips_as_prompts(results.student))
-    # A metric such as diversity has no value for a single clip: its rows are those of prompts.csv, not of items.csv.
-    per_clip = [metric for metric in metrics if base.result.metric(metric) and base.rows(metric) is base.items]
-    all_values, _ = with_motion_corrected([pair_stored(clips, metric) for metric in per_clip], clips)
-
-    indices = {}  # "m003/1" -> the index of its prompt, and of its seed within that prompt
-    for prompt_index, (prompt, seeds) in enumerate(results.shared_seeds.items()):
-        for seed_index, seed in enumerate(seeds):
-            indices[f"{prompt}/{seed}"] = prompt_index, seed_index
-    by_metric = {}
-    for values in all_values:
-        if values.ids:
-            prompt_indices, seed_indices = np.array([indices[clip] for clip in values.ids]).T
-            by_metric[values.metric] = replace(values, halves=Halves(prompt_indices, seed_indices, results.seed_count))
-    return by_metric
-
-
-def _clips_as_prompts(saved: SavedResult) -> SavedResult:
-    """Return the result with the id "PROMPT/SEED" for each sample."""
-    ids = ["/".join(key_of(row)) for row in saved.items]
-    return saved.with_samples([replace(sample, id=clip) for sample, clip in zip(saved.samples, ids, strict=True)])

@@ -34,6 +34,7 @@ from ...results.saved import Key, SavedResult
 from ...results.stored_user_metrics import user_metrics_of
 from ...results.values import corrected_for_blank, prompt_means
 from ...results.values import values as stored_values
+from ...samples.seed_groups import GROUP_SEEDS, OF_GROUP
 from ..corrections import Rule
 from ..paired_values import PairedValues
 from .aligned_results import AlignedResults
@@ -48,22 +49,23 @@ NO_DIVERSITY = {"lpips": 0.0, SIMILARITY: 1.0, "seeds_alike": 1.0}
 ON_PURE_NOISE = "samples of pure noise count as having no motion, detail or diversity"
 
 
-def pair_all(results: AlignedResults) -> list[PairedValues]:
+def pair_all(results: AlignedResults, across_prompts: bool = True) -> list[PairedValues]:
     """Return the paired values of every metric by which the results can be compared.
 
-    Fidelity to the prompt comes first, and `dinov3_likeness` last. Raises UserError if the embeddings are damaged or
-    come from another run than their result.
+    Fidelity to the prompt comes first, and `dinov3_likeness` last. Without `across_prompts`, the metrics that compare
+    prompts with each other are left out. Raises UserError if the embeddings are damaged or come from another run than
+    their result.
     """
     base, student = results.base, results.student
     # A metric is `by_prompt` if it is a mean over prompts. A metric of the whole set has no values to pair.
     base_names = [metric.name for metric in base.result.metrics]
     shared = [name for name in base_names if student.result.metric(name) and spec(name).by_prompt]
     shared.sort(key=lambda name: name not in PROMPT_FIDELITY_METRICS)
-    paired = [pair_stored(results, metric) for metric in shared]
+    paired = [pair_stored(results, metric) for metric in shared if across_prompts or metric != PICTURES_ALIKE]
 
     # These metrics are not stored, but computed from the embeddings of both results.
     if results.both_have("content"):
-        paired += pair_content(results)
+        paired += pair_content(results, across_prompts)
     if results.both_have(LIKENESS):  # it is judged against the similarity among the base's own seeds
         paired.append(pair_likeness(results, pair_values(results, SIMILARITY)))
     return [_without_diversity_of_noise(values, results) for values in paired]
@@ -75,9 +77,16 @@ def pair_stored(results: AlignedResults, metric: str) -> PairedValues:
     if metric == PICTURES_ALIKE or is_built_in_sharpness:
         return pair_over_shared_samples(results, metric)
     paired = pair_values(results, metric)
-    if metric == "factor_diversity" and results.has_other_seed_count:  # this entropy grows with the number of seeds
-        return paired.of_prompts(())
+    if metric == "factor_diversity":  # this entropy grows with the number of seeds in a group
+        sizes = {_group_size(saved, metric) for saved in (results.base, results.student)} - {0}
+        return paired.of_prompts(()) if len(sizes) > 1 else paired
     return paired
+
+
+def _group_size(saved: SavedResult, metric: str) -> int:
+    """Return over how many seeds a metric of diversity was measured at a time; 0 if that is not known."""
+    has_groups = any(metric + OF_GROUP in row for row in saved.items[:1])
+    return GROUP_SEEDS if has_groups else len(saved.result.made.suite.seeds)
 
 
 # The usual case: a metric's stored values

@@ -3,12 +3,13 @@
 `Embeddings` are vectors by prompt id, and then by seed.
 """
 
-from collections.abc import Set
+from collections.abc import Iterable
 
+from ...artefacts.detectors import ItemRow
 from ...metrics.table import CONTENT
 from ...results import embeddings
 from ...results.embeddings import Embeddings
-from ...results.saved import Key, SavedResult, key_of
+from ...results.saved import SavedResult, seed_of
 from .aligned_results import AlignedResults
 
 MIN_CONTENT_PROMPTS = 3  # what is computed from DINOv2's embeddings compares prompts with each other
@@ -29,17 +30,17 @@ def judged_embeddings(results: AlignedResults, metric: str) -> tuple[Embeddings,
     """Return the base's and the student's embeddings for a metric, without the samples that the ledger leaves out."""
     sides = []
     for saved, judged in zip((results.base, results.student), results.ledger.rows(metric), strict=True):
-        sides.append(_without(load_embeddings(saved, metric), set(map(key_of, saved.items)) - judged.keys()))
+        sides.append(_of_rows(load_embeddings(saved, metric), judged.values()))
     return sides[0], sides[1]
 
 
-def _without(vectors: Embeddings, keys: Set[Key]) -> Embeddings:
-    remaining: Embeddings = {}
-    for prompt, by_seed in vectors.items():
-        for seed, vector in by_seed.items():
-            if (prompt, str(seed)) not in keys:
-                remaining.setdefault(prompt, {})[seed] = vector
-    return remaining
+def _of_rows(vectors: Embeddings, rows: Iterable[ItemRow]) -> Embeddings:
+    chosen: Embeddings = {}
+    for row in rows:
+        prompt, seed = row["id"], seed_of(row)
+        if seed in vectors.get(prompt, ()):
+            chosen.setdefault(prompt, {})[seed] = vectors[prompt][seed]
+    return chosen
 
 
 def load_embeddings(saved: SavedResult, metric: str) -> Embeddings:

@@ -29,6 +29,7 @@ from ...samples.frame_format import is_readable, size_of
 from ...samples.sample_folder import SampleFolder
 from ...score import one_pass
 from ...scoring.cache import STATISTICS_VERSION
+from ...scoring.images import joined_by_prompt
 from ...scoring.items import Item, PromptScore, fact_cells
 from ...scoring.means import average, averaged_prompts
 from ...scoring.raft_time import flops_of_folder, raft_time
@@ -67,7 +68,7 @@ def rescored(
         line = f"measuring {saved.path.parent} again, since it has another version of {titles_of(measurements)}"
         duration = raft_time(flops_of_folder(folder), device) if "raft" in scorer.networks else ""
         log_once_per_command(f"{line}. {duration}" if duration else line)
-        scores = one_pass(folder, scorer.groups(folder), scorer, metrics, no_progress)
+        scores = joined_by_prompt(one_pass(folder, scorer.groups(folder), scorer, metrics, no_progress), folder, scorer)
     except Exception as error:
         if not out_of_memory(error):
             raise

@@ -22,8 +22,9 @@ from ..paired_values import PairedValues
 from .aligned_results import AlignedResults
 from .comparable import check_comparable
 from .measure_again import NO_OPTIONS, NetworkOptions, measure_outdated_again
-from .motion_values import values_by_clip, with_motion_corrected
+from .motion_values import with_motion_corrected
 from .notes import notes_and_background
+from .over_seeds import values_by_seed
 from .pair_metrics import pair_all
 from .same_measuring import check_measuring
 
@@ -85,9 +86,9 @@ def with_values(results: AlignedResults) -> Aligned:
     """Pair each metric's values, for two results that are known to be comparable."""
     all_values = pair_all(results)
     all_values, grain_notes = with_motion_corrected(all_values, results)
-    if results.is_over_seeds:  # such a confidence interval needs each clip's value, and not only each prompt's mean
-        clips = values_by_clip(results, [values.metric for values in all_values if not values.problem])
-        all_values = [replace(values, clips=clips.get(values.metric)) for values in all_values]
+    if results.is_over_seeds:
+        by_seed = values_by_seed(results)
+        all_values = [replace(each, clips=None if each.problem else by_seed.get(each.metric)) for each in all_values]
 
     notes, background = notes_and_background(results, all_values, grain_notes)
     return Aligned(results, all_values, notes, background)

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from pdmd.domains.open import Reader, WorldReading
     from pdmd.media import Frames
 
-#: After a metric's name: the column of items.csv that has a sample's value with each earlier sample of its prompt.
+#: After a metric's name: the column of items.csv that has a sample's value with each earlier sample of its group.
 PAIRS = "_pairs"
 
 

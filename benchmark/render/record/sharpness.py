@@ -14,7 +14,7 @@ from ...metrics.table import SHARPNESS
 from ...results.saved import SavedResult
 from ...results.schema import Metric
 from ...results.values import prompt_means, values
-from ...samples.rounds import is_large_motion_suite
+from ...samples.rounds import MIN_PROMPTS_OVER_SEEDS
 from ...stats import t_interval
 
 #: The name under which a baseline's history stores the geometric mean, beside the arithmetic mean.
@@ -32,7 +32,7 @@ def with_geometric_sharpness(saved: SavedResult) -> list[Metric]:
         return list(result.metrics)
     sharpness = values(saved, SHARPNESS)
     by_prompt = sharpness.averaged  # the arithmetic mean of each prompt's samples
-    if is_large_motion_suite(result.suite, len(by_prompt)):
+    if saved.rows(SHARPNESS) is saved.items and len(by_prompt) >= MIN_PROMPTS_OVER_SEEDS:
         # The gate of such a suite compares single clips, so the mean of a prompt's samples is geometric too.
         mean_logs = prompt_means({key: np.log(value) for key, value in sharpness.samples.items()})
         by_prompt = {prompt: np.exp(mean_logs[prompt]) for prompt in by_prompt}

@@ -197,30 +197,20 @@ WHILE_UNDECIDED: Sequence[Advice[Indecision]] = (
     # A larger benchmark would not help.
     Advice(lambda it: it.own_advice, "{it.own_advice}"),
     Advice(lambda it: it.has_other_seed_count, "give both models the same --seeds{it.then_accept}"),
-    # More samples would decide. Prompts that --limit has left out cost as much as more seeds, and show more.
+    # More samples would decide. Without --limit, pdmd adds the seeds itself.
+    Advice(
+        lambda it: it.samples_needed,
+        "compare more samples (roughly {it.samples_needed}), with a larger --limit in the benchmark of both models",
+    ),
+    Advice(lambda it: it.has_prompts and it.was_limited, "for a verdict, leave out --limit{it.then_accept}"),
+    Advice(lambda it: it.lacks_prompts, "for a verdict, compare {it.more_prompts}"),
+    Advice(
+        lambda it: it.advised_seeds and it.is_other_tool,
+        "for a verdict, give both sides more seeds, up to {it.advised_seeds} for each prompt",
+    ),
     Advice(
         lambda it: it.advised_seeds,
         "repeat the benchmark of both models with --seeds {it.advised_seeds}{it.cost_of_seeds}{it.then_accept}",
     ),
-    Advice(
-        lambda it: it.is_out_of_reach,
-        "no affordable number of samples is likely to decide it, so judge the samples by eye",
-    ),
-    Advice(
-        lambda it: not it.has_prompts,
-        "compare more samples{it.roughly}, with a larger --limit in the benchmark of both models",
-    ),
-    Advice(
-        lambda it: it.was_limited,
-        "for a verdict, compare more prompts{it.roughly}: leave out --limit{it.then_accept}",
-    ),
-    Advice(
-        lambda it: it.needed > it.max_prompts,
-        "a verdict would probably take more than {it.max_prompts} prompts, so judge the samples by eye",
-    ),
-    Advice(
-        lambda it: it.suite_has_more_prompts,
-        "for a verdict, compare more prompts{it.roughly}, such as the suite's {it.shipped.count}: {it.shipped.command}",
-    ),
-    Advice(lambda it: True, "for a verdict, compare more prompts{it.roughly}, from a longer file with --prompts"),
+    Advice(lambda it: True, "no affordable number of samples is likely to decide it, so judge the samples by eye"),
 )

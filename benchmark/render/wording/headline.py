@@ -82,7 +82,7 @@ def headline_of(comparison: Comparison) -> Headline:
     results, verdict, cause = comparison.results, comparison.verdict, cause_of(comparison)
     scope = f" after {comparison.round}" if comparison.round and comparison.round.until_decided else ""
     if results.is_over_seeds:  # the intervals then say nothing about other prompts
-        scope = f" on these {len(results.shared_seeds)} prompts"
+        scope = f" on these {len(results.paired_seeds)} prompts"
     if comparison.passed and comparison.suite == DIVERSITY.name and not results.has_seeds:
         scope = f" on quality alone{scope}"  # one seed shows nothing about diversity
     if comparison.passed:
@@ -107,8 +107,10 @@ def _what_is_lacking(cause: Check, comparison: Comparison) -> str:
     """Return the end of an undecided headline, such as "10 prompts are too few"."""
     if cause.count and cause.blocks_pass and cause.count.fault.advice:  # more prompts would not decide such a fault
         return f"look at the {comparison.results.sample_noun}"
-    if comparison.results.is_over_seeds:
-        return f"{comparison.results.seed_count} seeds are too few"
+    results = comparison.results
+    if results.is_over_seeds:
+        is_near_margin = results.seed_count >= results.enough_seeds and not cause.count
+        return "the loss lies near its margin" if is_near_margin else f"{results.seed_count} seeds are too few"
     n = prompt_count(comparison)
     return f"{counted(n, comparison.units)} {'is not enough' if n == 1 else 'are too few'}"
 

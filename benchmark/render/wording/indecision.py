@@ -1,7 +1,8 @@
 """Gathers what the table of advice (advice.py) needs to know about an undecided verdict.
 
-Usually a gate's confidence interval is too wide, and the gate has estimated how many prompts would decide it. This file
-works out whether more seeds would do instead, and where further prompts could come from.
+Usually a gate's confidence interval is too wide. The advice then leads to the samples that pdmd's own rounds would
+make: at least 20 prompts, with seeds up to 880 samples (samples/rounds.py). It names no smaller number, because an
+estimate from a few samples is often far off.
 """
 
 import math
@@ -10,21 +11,14 @@ from dataclasses import dataclass
 
 from pdmd.train.memory.machine import duration
 
-from ...judging.align.motion_values import values_by_clip
 from ...judging.comparison import Comparison
 from ...judging.evidence import NotJudged
-from ...judging.gates import scales_of
 from ...metrics.sets.pairs import MAX_IMAGES
 from ...results.schema import Result
-from ...samples.rounds import SEED_ROUNDS
-from ...stats import ROUNDING
+from ...samples.rounds import MIN_PROMPTS_OVER_SEEDS
 from ...suites import FIRST_FRAMES, MOTION, SUITES, UNCONDITIONAL, load_prompts
 from .causes import blocking_checks
 
-MAX_ADVISED_SEEDS = 16  # for each prompt
-MAX_ADVISED_SAMPLES = 220 * MAX_ADVISED_SEEDS  # the largest suite has 220 prompts
-#: The advice may always ask for this many prompts, even if the suite has fewer and the user has to write the others.
-MAX_OWN_PROMPTS = 50
 LIMIT_OPTION = re.compile(r" --limit[ =](\d+)")
 
 
@@ -48,12 +42,11 @@ class Indecision:
     is_unfinished    the benchmark samples in rounds, and its next round might decide
     stopped_early    the student's benchmark has stopped before its last round
     own_advice       advice that comes with a check that more samples would not decide, such as a missing network
-    needed           how many prompts would decide, or how many samples if there are no prompts; 0 if that is not known
-    roughly          the same number in words, such as " (roughly 200)"
-    max_prompts      the most prompts that the advice asks for
-    is_out_of_reach  the samples that would decide are too many, or cannot be had; the advice is then to judge by eye
+    samples_needed   for a model without prompts, about how many samples would decide; 0 if so many cannot be had
     was_limited      --limit has left out some of the benchmark's prompts
-    advised_seeds    the value for --seeds that would decide, or 0 if more seeds are not the advice
+    lacks_prompts    there are too few prompts for an interval over seeds
+    is_other_tool    another tool has made one side's samples, so pdmd cannot add any
+    advised_seeds    the seeds for each prompt that would decide, or 0 if more seeds are not the advice
     cost_of_seeds    such as " (about 4 min of sampling)"; empty if a model was not timed
     then_accept      a reminder if the base is a baseline, which needs the further samples too
     """
@@ -63,13 +56,11 @@ class Indecision:
     own_advice: str
     has_prompts: bool
     has_other_seed_count: bool
-    needed: int
-    roughly: str
-    max_prompts: int
-    is_out_of_reach: bool
+    samples_needed: int
     was_limited: bool
+    lacks_prompts: bool
+    is_other_tool: bool
     shipped: ShippedPrompts
-    suite_has_more_prompts: bool
     advised_seeds: int
     cost_of_seeds: str
     then_accept: str
@@ -79,29 +70,29 @@ class Indecision:
         """Whether only a larger benchmark can decide."""
         return not (self.is_unfinished or self.own_advice or self.has_other_seed_count)
 
+    @property
+    def more_prompts(self) -> str:
+        """The words for enough prompts, such as "at least 20 prompts, such as the suite's 220: pdmd prompts motion"."""
+        words = f"at least {MIN_PROMPTS_OVER_SEEDS} prompts"
+        if self.is_other_tool:
+            words += " with several seeds each"
+        if self.shipped.count:
+            words += f", such as the suite's {self.shipped.count}: {self.shipped.command}"
+        return words
+
 
 def indecision_of(comparison: Comparison) -> Indecision:
     results, base, student = comparison.results, comparison.results.base, comparison.results.student
-    _, samples_by_prompt = results.readable  # the student's
-    prompt_count, seed_count = len(samples_by_prompt), min(map(len, samples_by_prompt.values()), default=1)
     own_advice, shipped = _own_advice(comparison), _shipped_prompts(comparison)
     was_limited = _was_limited(student.result, shipped)
 
-    needed = comparison.prompts_needed
-    is_out_of_reach = needed * seed_count > MAX_ADVISED_SAMPLES
-    if not comparison.has_prompts:
-        # Such samples are compared in groups, which take the place of prompts. Only an unconditional model has more.
-        needed = int(needed * len(base.items) / len(base.by_prompt))
-        is_out_of_reach = comparison.suite != UNCONDITIONAL or needed > MAX_IMAGES
-
-    # More seeds are only advised if pdmd can sample both models itself, and if no other advice comes first.
-    can_add_seeds = comparison.has_prompts and not (base.is_from_another_tool or student.is_from_another_tool)
-    seeds = seeds_needed(comparison) if can_add_seeds and not was_limited and not own_advice else 0
-    advised_seeds = seeds if seed_count < seeds <= MAX_ADVISED_SEEDS else 0
+    needs_seeds = results.has_enough_prompts and results.seed_count < results.enough_seeds
+    advised_seeds = results.enough_seeds if needs_seeds and not (was_limited or own_advice) else 0
     cost_of_seeds = ""
     if advised_seeds and base.result.speed and student.result.speed:
         seconds_a_pair = base.result.speed.seconds + student.result.speed.seconds
-        cost_of_seeds = f" (about {duration((seeds - seed_count) * prompt_count * seconds_a_pair)} of sampling)"
+        pairs = (advised_seeds - results.seed_count) * len(results.paired_seeds)
+        cost_of_seeds = f" (about {duration(pairs * seconds_a_pair)} of sampling)"
 
     return Indecision(
         is_unfinished=comparison.is_unfinished,
@@ -109,17 +100,29 @@ def indecision_of(comparison: Comparison) -> Indecision:
         own_advice=own_advice,
         has_prompts=comparison.has_prompts,
         has_other_seed_count=comparison.has_prompts and results.has_other_seed_count,
-        needed=needed,
-        roughly=f" (roughly {_rounded_up(needed, shipped.count)})" if needed else "",
-        max_prompts=max(shipped.count, MAX_OWN_PROMPTS, 2 * prompt_count),
-        is_out_of_reach=is_out_of_reach,
+        samples_needed=_samples_needed(comparison),
         was_limited=was_limited,
+        lacks_prompts=comparison.has_prompts and not results.has_enough_prompts,
+        is_other_tool=base.is_from_another_tool or student.is_from_another_tool,
         shipped=shipped,
-        suite_has_more_prompts=shipped.count > (prompt_count if shipped.was_used else 0),
         advised_seeds=advised_seeds,
         cost_of_seeds=cost_of_seeds,
         then_accept="; then make the base's new result the baseline with --accept" if base.result.is_baseline else "",
     )
+
+
+def _samples_needed(comparison: Comparison) -> int:
+    """Return about how many samples an unconditional model needs, or 0 if that is more than pdmd compares.
+
+    Its samples are compared in groups, which take the place of prompts.
+    """
+    if comparison.suite != UNCONDITIONAL:
+        return 0
+    base = comparison.results.base
+    groups = comparison.prompts_needed or 2 * len(base.by_prompt)
+    needed = groups * len(base.items) // len(base.by_prompt)
+    step = 10 ** (len(str(needed)) - 1)  # the estimate is rough, so 1,370 becomes 2,000
+    return min(MAX_IMAGES, math.ceil(needed / step) * step) if needed <= MAX_IMAGES else 0
 
 
 def _own_advice(comparison: Comparison) -> str:
@@ -139,40 +142,6 @@ def _was_limited(student: Result, shipped: ShippedPrompts) -> bool:
     # A result does not record how long a user's file is. If it has exactly --limit prompts, the file probably has more.
     limit = LIMIT_OPTION.search(str(student.measured.command))
     return limit is not None and int(limit[1]) == sampled
-
-
-def seeds_needed(comparison: Comparison) -> int:
-    """Estimate how many seeds per prompt would decide the verdict on the same prompts, or return 0 if no number would.
-
-    Seeds only reduce the scatter between seeds, and one seed does not show how large that is. So with one seed, more
-    are only advised for a large suite of motion, whose interval is then over seeds (reports/gates).
-    """
-    gate, results = comparison.deciding_gate, comparison.results
-    if gate is None:
-        return 0
-    if not results.has_halves:  # one seed, or too many samples are absent; SEED_ROUNDS[-1] is --until-decided's most
-        return SEED_ROUNDS[-1] if results.is_whole_large_suite else 0
-    clips = values_by_clip(results, [gate.metric]).get(gate.metric)
-    worst_loss = scales_of(clips).get(gate.losses[0].basis) if clips else None  # a gate lists its worst loss first
-    if worst_loss is None or not worst_loss.n:
-        return 0
-
-    # The prompts that would decide remove the share `to_remove` of the present variance. Seeds only reduce the share
-    # `between_seeds`: k times the seeds remove between_seeds * (1 - 1/k), and the last line solves that for k.
-    # For example, twice the prompts remove 1/2. If 3/4 of the variance is between seeds, k is 3.
-    _, samples_by_prompt = results.readable
-    to_remove = 1 - len(samples_by_prompt) / comparison.prompts_needed
-    between_seeds = 1.0 if results.is_over_seeds else worst_loss.share_between_seeds  # over seeds, nothing else varies
-    if between_seeds <= to_remove:  # even endless seeds would remove too little
-        return 0
-    return math.ceil(results.seed_count * between_seeds / (between_seeds - to_remove) - ROUNDING)
-
-
-def _rounded_up(needed: int, suite_size: int) -> int:
-    """Round a rough estimate up: 137 becomes 200, or 150 if the suite has just 150 prompts."""
-    step = 10 ** max(1, len(str(needed)) - 1)  # 10 for numbers below 100, 100 for those below 1000, and so on
-    rounded = math.ceil(needed / step) * step
-    return min(rounded, suite_size) if needed <= suite_size else rounded
 
 
 def _shipped_prompts(comparison: Comparison) -> ShippedPrompts:

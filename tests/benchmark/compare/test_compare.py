@@ -24,7 +24,6 @@ from pdmd.benchmark.judging.comparison import Comparison
 from pdmd.benchmark.judging.scales import FLOW_FLOOR
 from pdmd.benchmark.render.comparison_reporter import ComparisonReporter
 from pdmd.benchmark.render.record.report import report_of
-from pdmd.benchmark.render.wording import indecision
 from pdmd.benchmark.results import schema
 from pdmd.errors import UserError
 from tests.support.added_metrics import without_added
@@ -549,20 +548,18 @@ def test_more_seeds_are_advised_for_both_models(tmp_path) -> None:
     values = flow(1, 100)
     moved = values | {"optical_flow_dis": values["optical_flow_dis"] * 0.7 * np.exp(0.6 * np.tile([-1, 1], 50))}
     results = with_base_first([write(tmp_path / "teacher", values), write(tmp_path / "student", moved)])
-    assert "both models with --seeds 4" in report_of(results, judge_all(results)).next_step
+    assert "both models with --seeds 8" in report_of(results, judge_all(results)).next_step
 
 
-def test_of_two_undecided_students_the_one_that_needs_the_most_seeds_gets_the_advice(tmp_path, monkeypatch) -> None:
+def test_two_undecided_students_share_their_advice(tmp_path) -> None:
     """One benchmark has one --seeds, so two pieces of advice would compete."""
     values = flow(1)
     moved = values["optical_flow_dis"] * 0.7 * np.exp(0.9 * np.tile([-1, 1], N // 2))
     paths = [write(tmp_path / "teacher", values)]
     paths += [write(tmp_path / name, values | {"optical_flow_dis": moved}) for name in "ab"]
-    needed = {"a": 3, "b": 4}
-    monkeypatch.setattr(indecision, "seeds_needed", lambda comparison: needed[comparison.results.student.result.model])
     results = with_base_first(paths)
     advice = report_of(results, judge_all(results)).next_step
-    assert advice == "b: repeat the benchmark of both models with --seeds 4"
+    assert advice == "a and b: repeat the benchmark of both models with --seeds 14"
 
 
 def test_a_first_baseline_that_cannot_be_compared_rules_out_a_pass(old, tmp_path) -> None:

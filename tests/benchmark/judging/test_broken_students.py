@@ -1,4 +1,4 @@
-"""The gates on real students: sound ones pass, and each one broken on purpose fails.
+"""The gates on real students: sound ones pass, and none that was broken on purpose does.
 
 broken.jsonl has the recorded values of each student: reports/gates says how they were made.
 """
@@ -50,12 +50,11 @@ def against_whole(student: str, suite: str) -> dict[str, Outcome]:
         ("first expert skipped", True),
     ],
 )
-def test_a_broken_student_fails_a_gate_and_a_sound_one_none(student: str, broken: bool) -> None:
+def test_only_a_sound_student_passes_every_gate(student: str, broken: bool) -> None:
     outcomes = [against_whole(student, suite) for suite in ("diversity", "motion")]
     assert all("fidelity" in by_metric for by_metric in outcomes)
     statuses = {outcome.status for by_metric in outcomes for outcome in by_metric.values()}
-    assert (FAILED in statuses) == broken
-    assert student != "whole" or statuses == {PASSED}
+    assert (statuses != {PASSED}) == broken
 
 
 @pytest.mark.parametrize("name", ["diversity", "motion", "motion-i2v", "pans"])

@@ -78,7 +78,7 @@ def test_a_counted_artefact_opens_the_page() -> None:
     assert comparison.verdict == "undecided"
     assert worst_prompts(comparison).ids[0] == garish[0]
     assert FAULTS["garish"].description in worst_prompts(comparison).reason
-    assert says(next_step(comparison).text, wording.OUT_OF_REACH)
+    assert "at least 20 prompts with several seeds each" in next_step(comparison).text
     assert next_step(comparison).text.startswith(f"look at the clips that {FAULTS['garish'].description} ({garish[0]}")
 
 

@@ -76,7 +76,7 @@ def test_undecided_tells_a_good_model_from_a_probable_loss(tmp_path) -> None:
     assert 30 <= int(says(about_bad, wording.PROBABLY_LOST)["percent"]) < 40
     assert says(about_bad, wording.TOO_FEW_PROMPTS, count=8)
     assert not next_step(bad).seeds  # seeds do not reduce the scatter between a few prompts
-    assert next_step(compared(tmp_path / "large", 100, 0.8, 0.3)).seeds == 4
+    assert next_step(compared(tmp_path / "large", 100, 0.8, 0.3)).seeds == 8
 
 
 @pytest.mark.parametrize(

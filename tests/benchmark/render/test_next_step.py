@@ -12,7 +12,6 @@ from rich.console import Console
 import pdmd
 from pdmd.benchmark.render.comparison_reporter import ComparisonReporter
 from pdmd.benchmark.render.page.report_page import remedies
-from pdmd.benchmark.render.wording import indecision
 from pdmd.benchmark.render.wording.advice import AFTER_A_FAILURE
 from pdmd.benchmark.render.wording.next_step import next_step
 from pdmd.benchmark.run import Request, run_suite
@@ -33,19 +32,18 @@ def compared(make_renderer, out: Path, **settings):
 
 
 @pytest.mark.parametrize(("own_prompts", "limit"), [(0, 4), (6, 4), (4, 9)])
-def test_after_limit_more_prompts_come_before_more_seeds(make_renderer, tmp_path, monkeypatch, own_prompts, limit):
+def test_a_trial_is_only_asked_for_prompts_that_exist(make_renderer, tmp_path, own_prompts, limit):
     settings = {"limit": limit, "command": f"pdmd bench --limit {limit}", "reports": False}
     if own_prompts:
         settings["prompts"] = tmp_path / "own.txt"
         prompts = load_prompts(MOTION, "sprites").prompts[:own_prompts]
         settings["prompts"].write_text("\n".join(prompt.text for prompt in prompts))
     comparison = compared(make_renderer, tmp_path, **settings)
-    monkeypatch.setattr(indecision, "seeds_needed", lambda _: 3)
-    monkeypatch.setattr(indecision, "MAX_ADVISED_SAMPLES", 10**9)
     advice = next_step(comparison).text
     has_prompts_left = own_prompts == 0 or own_prompts > limit
     assert ("leave out --limit" in advice) == has_prompts_left
-    assert ("--seeds 3" in advice) == bool(next_step(comparison).seeds) == (not has_prompts_left)
+    assert ("at least 20 prompts" in advice) == (not has_prompts_left)
+    assert "roughly" not in advice
 
 
 def test_shared_scenes_do_not_decide_whether_a_model_was_trained(tmp_path):
@@ -68,26 +66,27 @@ def test_shared_scenes_do_not_decide_whether_a_model_was_trained(tmp_path):
     assert "decoder" not in advice("trained", 0.4, 0.1, "student")
     on_cache, _, otherwise = advice("undecided", 0.75, 0.6, "media").partition("otherwise")
     assert wording.IF_ONLY_A_CACHE in on_cache.lower()
-    assert "prompts" in otherwise
+    assert "seeds" in otherwise
 
 
-def test_advice_that_nobody_could_afford_is_not_given(make_renderer, tmp_path):
+def test_few_prompts_are_never_left_to_the_eye(make_renderer, tmp_path):
+    """Ten clips of a published student seemed to need over 220 prompts, and it failed with 38."""
     comparison = compared(make_renderer, tmp_path, limit=4, reports=False)
     checks = []
     for check in comparison.checks:
         checks.append(replace(check, evidence=replace(check.evidence, needed=9000)) if check.outcome else check)
-    assert says(next_step(replace(comparison, checks=checks)).text, wording.OUT_OF_REACH)
-    assert "margin" not in next_step(comparison).text
+    assert not says(next_step(replace(comparison, checks=checks)).text, wording.OUT_OF_REACH)
 
 
-def test_the_time_of_more_seeds_follows_from_the_recorded_speeds(make_renderer, tmp_path, monkeypatch):
-    """Two more seeds of two prompts take each of the two models 4 times 5 minutes."""
-    (tmp_path / "own.txt").write_text("a red circle\na blue square\n")
-    comparison = compared(make_renderer, tmp_path, prompts=tmp_path / "own.txt", reports=False)
-    speed = Speed(4, 300.0, 0.0, 0.0, 2, 1, "a CPU", "float32", "today", "")
+def test_the_time_of_more_seeds_follows_from_the_recorded_speeds(tmp_path, monkeypatch):
+    """The 60 prompts need 13 more seeds, and each sample takes each of the two models 30 seconds."""
+    values = flow(1)
+    slower = values["optical_flow_dis"] * 0.8 * np.exp(0.6 * np.resize([-1, 1], N))
+    base, student = write(tmp_path / "base", values), write(tmp_path / "new", values | {"optical_flow_dis": slower})
+    comparison = pdmd.compare(base, student)
+    speed = Speed(4, 30.0, 0.0, 0.0, 2, 1, "a CPU", "float32", "today", "")
     monkeypatch.setattr(type(comparison.results.base.result), "speed", speed)
-    monkeypatch.setattr(indecision, "seeds_needed", lambda _: 3)
-    assert "(about 40 min of sampling)" in next_step(comparison).text
+    assert "--seeds 14 (about 13 h of sampling)" in next_step(comparison).text
 
 
 def test_suggested_commands_run_as_they_are_shown(make_renderer, tmp_path, cli, capsys):

@@ -1,6 +1,7 @@
-"""Without --seeds, `pdmd bench` adds seeds until a verdict on motion is decided, and `pdmd compare` agrees."""
+"""Without --seeds, `pdmd bench` adds seeds until the verdict is decided, and `pdmd compare` agrees."""
 
 import json
+from dataclasses import replace
 from pathlib import Path
 
 import pandas as pd
@@ -11,9 +12,9 @@ from pdmd.benchmark.compare.accept import accept
 from pdmd.benchmark.judging.checks import FAILED, PASSED, UNDECIDED
 from pdmd.benchmark.results.schema import load
 from pdmd.benchmark.running.request import Request
-from pdmd.benchmark.running.until_decided import planned_rounds
+from pdmd.benchmark.running.until_decided import planned_rounds, with_planned_seeds
 from pdmd.benchmark.samples.rounds import rounds_of
-from pdmd.benchmark.suites import DIVERSITY, MOTION
+from pdmd.benchmark.suites import DIVERSITY, MOTION, load_prompts
 from tests.support.renderer import Renderer
 
 PROMPTS = 100
@@ -47,10 +48,13 @@ def sound(prompt, seed):
 def slow(prompt, seed):
     return pan(prompt, seed, 0.7, 1)
 
+def equal(prompt, seed):
+    return pan(prompt, seed, 1.0, 1)
+
 def copy(prompt, seed):
     return pan(prompt, seed, 0.99, 0)
 
-teacher.fps = sound.fps = slow.fps = copy.fps = 8
+teacher.fps = equal.fps = sound.fps = slow.fps = copy.fps = 8
 """
 
 
@@ -59,7 +63,7 @@ teacher.fps = sound.fps = slow.fps = copy.fps = 8
     [
         (4, False, [220, 440, 880]),
         (3, False, [220, 440, 660]),
-        (200, True, [16, 32, 64, 128, 220, 440, 880, 44000]),
+        (6, True, [16, 32, 64, 128, 220, 440, 880, 1320]),
     ],
 )
 def test_the_rounds_share_one_budget_of_errors(planned_seeds, until_decided, clips) -> None:
@@ -69,13 +73,34 @@ def test_the_rounds_share_one_budget_of_errors(planned_seeds, until_decided, cli
     assert min(round.error_share for round in rounds) > 0
 
 
-def test_only_a_large_suite_of_motion_with_a_verdict_gets_more_seeds(tmp_path) -> None:
-    def seeds(suite=MOTION, names="ab", **settings: object) -> list[int]:
-        request = Request(suite, [Renderer(name) for name in names], tmp_path / "out", **settings)
-        return [round.seeds for round in planned_rounds(request)]
+def request_for(tmp_path: Path, suite=MOTION, names="ab", own_prompts: int = 0, **settings: object) -> Request:
+    if own_prompts:
+        texts = [prompt.text for prompt in load_prompts(MOTION, "sprites", limit=own_prompts).prompts]
+        settings["prompts"] = tmp_path / "own.txt"
+        settings["prompts"].write_text("\n".join(texts))
+    return Request(suite, [Renderer(name) for name in names], tmp_path / "out", **settings)
 
-    assert seeds() == seeds(limit=100) == [1, 2, 4]
-    assert seeds(limit=99) == seeds(names="a") == seeds(MOTION.with_seeds(1)) == seeds(DIVERSITY) == []
+
+def test_every_suite_with_twenty_prompts_doubles_its_seeds_up_to_880_samples(tmp_path) -> None:
+    def seeds(*arguments: object, **settings: object) -> list[int]:
+        return [round.seeds for round in planned_rounds(request_for(tmp_path, *arguments, **settings))]
+
+    assert seeds() == [1, 2, 4]
+    assert seeds(own_prompts=48) == [1, 2, 4, 8, 16, 18]
+    assert seeds(own_prompts=20) == [1, 2, 4, 8, 16, 32, 44]
+    assert seeds(DIVERSITY) == [8, 16, 32, 40]
+    assert seeds(own_prompts=19) == seeds(limit=100) == seeds(names="a") == seeds(MOTION.with_seeds(1)) == []
+
+
+@pytest.mark.parametrize(("planned_seeds", "seeds"), [(12, [12]), (16, [8, 16]), (20, [8, 20])])
+def test_a_round_of_diversity_ends_with_one_of_its_bases_groups(planned_seeds, seeds) -> None:
+    assert [round.seeds for round in rounds_of(21, planned_seeds, False, first_seeds=8)] == seeds
+
+
+@pytest.mark.parametrize(("suite", "prompts", "seeds"), [(MOTION, 0, 4), (MOTION, 48, 18), (DIVERSITY, 0, 40)])
+def test_seeds_max_gives_a_baseline_the_seeds_of_the_last_round(tmp_path, suite, prompts, seeds) -> None:
+    request = request_for(tmp_path, replace(suite, takes_most_seeds=True), names="a", own_prompts=prompts)
+    assert len(with_planned_seeds(request).suite.seeds) == seeds
 
 
 def bench(folder: Path, *arguments: object) -> list[str]:
@@ -112,15 +137,31 @@ def test_a_small_suite_takes_the_seeds_of_its_stored_base(rounds, folder, cli, c
     assert seed_count(folder / "job/pans-teacher") == 3
 
 
+@pytest.mark.integration
+def test_an_equal_model_passes_on_a_list_of_24_prompts(folder, cli, capsys) -> None:
+    (folder / "prompts.txt").write_text("".join(f"a pan over wall {number}\n" for number in range(24)))
+    assert cli(*bench(folder, "teacher", "equal", "--without", "content", "--out", folder / "out")) == 0
+    assert "passed on these 24 prompts" in " ".join(capsys.readouterr().out.split())
+
+
+@pytest.mark.integration
+def test_a_trial_takes_no_further_seeds_from_a_larger_baseline(folder, cli) -> None:
+    out, baseline = folder / "out", folder / "baseline"
+    assert cli(*bench(folder, "teacher", "--limit", 8, "--seeds", 3, "--out", out)) == 0
+    accept(baseline, out / "pans-teacher", "the teacher")
+    cli(*bench(folder, "copy", "--limit", 4, "--base", baseline, "--out", out))
+    assert seed_count(out / "pans-copy") == 1
+
+
 @pytest.mark.long
-def test_models_whose_speeds_differ_by_prompt_get_their_verdicts_within_four_seeds(folder, cli, capsys) -> None:
+def test_models_whose_speeds_differ_by_prompt_get_their_verdicts_within_the_rounds(folder, cli, capsys) -> None:
     """Over prompts, both students stay undecided with any number of seeds."""
     out, command = folder / "out", bench(folder, "teacher", "sound", "slow", "--out", folder / "out")
     assert cli(*command) == 1
     screen = " ".join(capsys.readouterr().out.split())
     assert f"pans-sound passed on these {PROMPTS} prompts" in screen
     assert f"pans-slow FAILED on these {PROMPTS} prompts" in screen
-    assert {seed_count(out / f"pans-{name}") for name in ("teacher", "sound", "slow")} in ({2}, {4})
+    assert {seed_count(out / f"pans-{name}") for name in ("teacher", "sound", "slow")} in ({2}, {4}, {8})
     assert pdmd.compare(out / "pans-teacher", out / "pans-sound").verdict == PASSED
     assert pdmd.compare(out / "pans-teacher", out / "pans-slow").verdict == FAILED
 

@@ -40,7 +40,7 @@ from ....judging.gate_files import read_gates
 from ....running.like_base import check_without, with_chosen_flow
 from ....running.request import Request
 from ....running.unloaded import LazyModel
-from ....running.until_decided import largest_suite, with_stored_seeds
+from ....running.until_decided import largest_suite, with_planned_seeds
 from ....samples.rounds import EARLY_ROUNDS, ids_in, rounds_of
 from ....scoring.raft_time import flops_of_folder, raft_flops, raft_time
 from ....suites import Suite, load_prompts
@@ -67,7 +67,7 @@ def print_cost(options: Options, requests: Sequence[Request], models: Sequence[L
     for request in requests:  # the estimator of optical flow decides whether RAFT's time and download count
         check_without(request, gates)
         folders = request.match_media()
-        planned_request = with_stored_seeds(replace(request, models=planned))
+        planned_request = with_planned_seeds(replace(request, models=planned))
         planned_requests.append(with_chosen_flow(planned_request, folders))
         request.announce(folders)
     for line in dry_run(planned_requests, options.device, options.dtype or "bfloat16"):
