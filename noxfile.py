@@ -398,12 +398,12 @@ def gpu(session: nox.Session) -> None:
 
 @nox.session
 def regression(session: nox.Session) -> None:
-    """Train the default phased students, run their suites, compare each with its baseline; a failed gate fails it.
+    """Train the default phased students, and fail unless each passes against its baseline, and each control fails.
 
     Everything lands under bench/regression/: Markdown, HTML, JUnit and JSON for each comparison. Those in paper/ are
     with the teacher, by the paper's four metrics; if their weights cannot be fetched, the session warns, and in CI it
-    fails. A last student, the control, has to fail. `-- --pans` only compares the student of `pans` with its baseline,
-    as .ci/run does. `--set KEY=VALUE` then goes to its training, and otherwise to those of `sprites`.
+    fails. `-- --pans` only judges the student of `pans` and its two controls, as .ci/run does. `--set KEY=VALUE` then
+    goes to that student's training, and otherwise to those of `sprites`.
 
     It begins anew, since what another state of the code has left there would be judged in place of this one;
     `-- --resume` continues.

@@ -1,7 +1,7 @@
 name: regression
 # Trains the default students from fixed seeds, runs the suites, and compares with reports/baselines/.
 # It also compares students with their teachers by the paper's four metrics. GitHub sets CI, so the job fails if it
-# cannot fetch their weights. The baselines' gates are so narrow that a sound student may be undecided.
+# cannot fetch their weights.
 on:
   workflow_dispatch:
   schedule:
@@ -45,28 +45,27 @@ jobs:
           name: motion
           base: reports/baselines/motion
           student: bench/regression/motion/sprites
-          options: --gates reports/baselines/motion/gates.toml --allow-undecided
+          options: --gates reports/baselines/motion/gates.toml
       - uses: ./.github/actions/compare
         if: always()
         with:
           name: diversity
           base: reports/baselines/diversity
           student: bench/regression/diversity/sprites
-          options: --gates reports/baselines/diversity/gates.toml --allow-undecided
+          options: --gates reports/baselines/diversity/gates.toml
       - uses: ./.github/actions/compare
         if: always()
         with:
           name: motion-i2v
           base: reports/baselines/motion-i2v
           student: bench/regression/motion-i2v/sprites-i2v
-          options: --gates reports/baselines/motion-i2v/gates.toml --allow-undecided
+          options: --gates reports/baselines/motion-i2v/gates.toml
       - if: always()
         uses: actions/upload-artifact@v7
         with:
           name: regression
           path: |
             bench/regression/*/*/
-            bench/regression/control/
             bench/regression/pans/
             bench/regression/paper/
             runs/regression/*/metrics.jsonl

@@ -1,4 +1,4 @@
-"""Trains the default students, and fails if one is worse than its baseline or its teacher."""
+"""Trains the default students, and fails unless each passes against its baseline and each control fails."""
 
 import argparse
 import json
@@ -16,6 +16,13 @@ BASELINES = Path("reports/baselines")
 #: RAFT takes seconds for a clip on a CPU, so it is limited to this number of prompts, by teacher.
 RAFT_PROMPTS = {"sprites": 64, "pans": 32}
 PAPER_METRICS = "optical_flow", "dynamic_degree", "lpips", "dinov3_similarity"
+#: The options that measure a model of `pans` as its baselines were measured, by the baseline's name.
+PANS_OPTIONS = {
+    "pans": ["--suite=motion", "--flow=dis-2"],  # also where RAFT's weights are cached
+    "pans-diversity": ["--suite=diversity", "--clips", "--weights=lpips_trunk=timm/vgg16.tv_in1k"],
+}
+#: A control has to fail the gate of one of these metrics.
+CONTROLLED_METRICS = "optical_flow", "optical_flow_dis", "lpips"
 #: The JSON of `pdmd compare`, by the path of its reports without their endings.
 Comparisons = dict[Path, dict[str, Any]]
 
@@ -27,24 +34,31 @@ def main(arguments: list[str]) -> None:
     settings, others = split_settings(arguments)
     chosen = parser.parse_args(others)
     runs, out = Path("runs/regression"), Path("bench/regression")
-    pans_run, pans_out = runs / "pans-phased", out / "pans"
+    pans_run, sgts_run, pans_out = runs / "pans-phased", runs / "pans-sgts", out / "pans"
     if not chosen.resume:
-        for folder in (pans_run, pans_out) if chosen.pans else (runs, out):
+        for folder in (pans_run, sgts_run, pans_out) if chosen.pans else (runs, out):
             shutil.rmtree(folder, ignore_errors=True)
 
-    students = regress_pans(pans_run, pans_out, settings if chosen.pans else [])
+    pans_settings = settings if chosen.pans else []
+    pdmd("train", "--method=phased", "--teacher=pans", *pans_settings, f"--out={pans_run}", "--resume")
+    students = judge_on_pans(pans_run, "pans", pans_out / "regression")
+    students |= judge_on_pans(pans_run, "pans-diversity", pans_out / "diversity")
+    pdmd("train", "--method=sgts", "--teacher=pans", f"--out={sgts_run}", "--resume")
+    controls = judge_on_pans(sgts_run, "pans", pans_out / "control-motion")
+    controls |= judge_on_pans("tests/sessions/collapsed.py:make", "pans-diversity", pans_out / "control-diversity")
     if chosen.pans:
-        conclude(students, {}, lacks_weights=False)
+        conclude(students, {}, controls, lacks_weights=False)
         return
+
     students |= regress_sprites(runs, out, settings)
-    controls = regress_control(runs / "pans-sgts", out / "control")
+    trials: Comparisons = {}
     has_weights = fetch_paper_weights()
     if has_weights:
         for suite in "motion", "diversity":
-            students |= compare_by_paper_metrics("sprites", runs / "sprites", suite, out / "paper" / suite)
-            students |= compare_by_paper_metrics("pans", pans_run, suite, out / "paper" / f"pans-{suite}")
-        controls |= compare_by_paper_metrics("pans", runs / "pans-sgts", "motion", out / "paper" / "control")
-    conclude(students, controls, lacks_weights=not has_weights)
+            trials |= compare_by_paper_metrics("sprites", runs / "sprites", suite, out / "paper" / suite)
+            trials |= compare_by_paper_metrics("pans", pans_run, suite, out / "paper" / f"pans-{suite}")
+        controls |= compare_by_paper_metrics("pans", sgts_run, "motion", out / "paper" / "control")
+    conclude(students, trials, controls, lacks_weights=not has_weights)
 
 
 def fetch_paper_weights() -> bool:
@@ -69,17 +83,15 @@ def compare(base: Path, student: Path, report: Path, *options: str) -> Compariso
 
 
 def compare_with_baseline(name: str, result: Path, report: Path) -> Comparisons:
-    """These gates are so narrow that a sound student from another processor may be undecided (reports/gates)."""
-    gates = f"--gates={BASELINES / name / 'gates.toml'}"
-    return compare(BASELINES / name, result, report, gates, "--allow-undecided")
+    return compare(BASELINES / name, result, report, f"--gates={BASELINES / name / 'gates.toml'}")
 
 
-def regress_pans(run: Path, out: Path, settings: list[str]) -> Comparisons:
-    """Train the default student of `pans`, and compare its motion with its baseline."""
-    pdmd("train", "--method=phased", "--teacher=pans", *settings, f"--out={run}", "--resume")
-    options = [f"--model={run}", f"--out={out}", "--flow=dis-2", "--quiet"]  # also where RAFT's weights are cached
-    pdmd("bench", "--suite=motion", *options)
-    return compare_with_baseline("pans", out / run.name, out / "regression")
+def judge_on_pans(model: Path | str, baseline: str, report: Path) -> Comparisons:
+    """Measure a model with as many seeds as its verdict against a baseline needs, as a user's CI job does."""
+    out = report.with_name(baseline)
+    judging = [f"--base={BASELINES / baseline}", f"--gates={BASELINES / baseline / 'gates.toml'}", "--report-only"]
+    pdmd("bench", *PANS_OPTIONS[baseline], f"--model={model}", f"--out={out}", *judging, "--quiet", env={})
+    return compare_with_baseline(baseline, out / Path(model).name.replace(".py:", "-"), report)
 
 
 def regress_sprites(runs: Path, out: Path, settings: list[str]) -> Comparisons:
@@ -94,14 +106,6 @@ def regress_sprites(runs: Path, out: Path, settings: list[str]) -> Comparisons:
     return comparisons
 
 
-def regress_control(run: Path, out: Path) -> Comparisons:
-    """Train a student that really loses its motion, SGTS on `pans`, and compare it with its teacher by DIS."""
-    pdmd("train", "--teacher=pans", "--method=sgts", f"--out={run}", "--resume")
-    options = [f"--model={run}", f"--out={out}", "--with-teacher", "--flow=dis-2", "--report-only", "--quiet"]
-    pdmd("bench", "--suite=motion", *options)
-    return compare(out / "pans", out / run.name, out / "comparison")
-
-
 def compare_by_paper_metrics(teacher: str, run: Path, suite: str, out: Path) -> Comparisons:
     """Measure a student and its teacher with the cached weights, and compare them by the default gates."""
     options = [f"--suite={suite}", f"--model={run}", f"--limit={RAFT_PROMPTS[teacher]}", f"--out={out}"]
@@ -110,18 +114,21 @@ def compare_by_paper_metrics(teacher: str, run: Path, suite: str, out: Path) -> 
     return compare(out / base, out / run.name, out)
 
 
-def conclude(students: Comparisons, controls: Comparisons, lacks_weights: bool) -> None:
-    """Print a line for each comparison. The program fails if a student fails, or a control's gate of flow does not."""
+def conclude(students: Comparisons, trials: Comparisons, controls: Comparisons, lacks_weights: bool) -> None:
+    """Print a line for each comparison. The program fails unless all `students` pass and all `controls` fail.
+
+    The `trials` have too few samples for a pass, since RAFT is slow on a CPU. They only must not fail.
+    """
     problems = []
-    for report, comparison in (students | controls).items():
+    for report, comparison in (students | trials | controls).items():
         verdict = comparison["verdict"]
         gates = {gate["metric"]: gate["status"] for gate in comparison["outcomes"] if gate["status"] != "not measured"}
         named = [f"{name} {status}" for name, status in gates.items() if name in PAPER_METRICS or status != "passed"]
         if report in controls:
-            if gates.get("optical_flow", gates.get("optical_flow_dis")) != "failed":
-                problems.append(f"the control {report} has not failed on optical flow, so SGTS or the gate has changed")
+            if "failed" not in map(gates.get, CONTROLLED_METRICS):
+                problems.append(f"the control {report} has failed neither on optical flow nor on LPIPS")
             verdict += " (a control, which has to fail)"
-        elif verdict not in ("passed", "undecided"):
+        elif verdict != "passed" and not (report in trials and verdict == "undecided"):
             problems.append(f"{report}: {verdict}")
         print(f"{report}: {verdict}", *named, sep="; ", flush=True)
     if lacks_weights:

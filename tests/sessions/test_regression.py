@@ -6,12 +6,20 @@ from subprocess import CompletedProcess
 
 import pytest
 
+from pdmd.benchmark.judging.gate_files import read_gates
+from pdmd.benchmark.metrics.table import name_by_dis
+from pdmd.benchmark.results.saved import read_saved
 from tests.sessions.regression import main
 
 OUT = Path("bench/regression")
-BY_BASELINES = ["pans/regression", "diversity", "motion", "motion-i2v"]
+COMMITTED_GATES = sorted(Path(__file__).parents[2].glob("reports/baselines/*/gates.toml"))
+BY_BASELINES = ["pans/regression", "pans/diversity", "diversity", "motion", "motion-i2v"]
 BY_PAPER_METRICS = ["paper/motion", "paper/pans-motion", "paper/diversity", "paper/pans-diversity"]
-CONTROLS = {"control/comparison": ("optical_flow_dis", "failed"), "paper/control": ("optical_flow", "failed")}
+CONTROLS = {
+    "pans/control-motion": ("optical_flow_dis", "failed"),
+    "pans/control-diversity": ("lpips", "failed"),
+    "paper/control": ("optical_flow", "failed"),
+}
 
 
 @pytest.fixture
@@ -63,10 +71,11 @@ def test_the_papers_metrics_are_judged_against_the_teacher_by_the_default_gates(
     ("report", "gate"),
     [
         *((report, ("sharpness", "failed")) for report in (*BY_BASELINES, *BY_PAPER_METRICS, *CONTROLS)),
-        ("paper/control", ("optical_flow", "undecided")),
+        *((report, ("sharpness", "undecided")) for report in BY_BASELINES),
+        *((report, (metric, "undecided")) for report, (metric, _) in CONTROLS.items()),
     ],
 )
-def test_a_student_must_not_fail_and_a_control_must_fail_on_flow(report, gate, regression):
+def test_a_student_must_pass_and_a_control_must_fail_its_own_gate(report, gate, regression):
     with pytest.raises(SystemExit) as failure:
         regression({report: gate})
     assert str(OUT / report) in failure.value.code
@@ -85,3 +94,12 @@ def test_without_weights_it_warns_and_only_ci_fails(regression, monkeypatch, cap
     with pytest.raises(SystemExit, match="CI must not skip"):
         regression({}, has_weights=False)
     regression({}, "--pans", has_weights=False)
+
+
+@pytest.mark.parametrize(
+    "file", sorted(Path(__file__).parents[2].glob("reports/baselines/*/gates.toml")), ids=lambda file: file.parent.name
+)
+def test_each_committed_gate_has_its_baselines_values(file):
+    baseline = read_saved(file.parent)
+    for gate in read_gates(file).gates:
+        assert baseline.has(gate.metric) or baseline.has(name_by_dis(gate.metric)), gate.metric
