@@ -14,31 +14,32 @@ Old samples are reused only as far as pdmd can tell that the model would make th
 exception, since its clips are the cost of a benchmark (generating/reuse.py).
 """
 
+import math
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import numpy as np
 
-from pdmd.errors import OptionError, exit_as_error, note
+from pdmd.errors import OptionError, UserError, exit_as_error
 from pdmd.io.console.progress import Update, no_progress
 from pdmd.io.prompt_files.prompt_set import FirstFrame, Prompt
 from pdmd.media import read_video
 from pdmd.teachers import References
 
-from .generating.earlier import has_samples, set_outdated_aside
+from .generating.earlier import FIRST_SAMPLE, delete_replaced
 from .generating.generation import Generation, record_schedule
-from .generating.resume import check_same_model, finish_on_all_ranks, merge_manifests, resume
+from .generating.noise import Noise
+from .generating.resume import check_same_model, finish_on_all_ranks, resume
+from .generating.reuse import EVERY_SAMPLE
 from .generating.shard import ALONE, Shard
-from .generating.writer import NewSample, SampleWriter, is_saved_as
+from .generating.writer import NewSample, SampleWriter, as_stored
 from .samples.manifest import Sample, read_manifest
 from .suites import DIVERSITY, Suite
 
 #: How many batches have their prompts encoded together.
 BATCHES_ENCODED_AHEAD = 16
-#: How many of its samples a user's code makes again before it resumes. A change that affects a tenth of the prompts
-#: escapes that check with a chance of at most 0.9 ** 32, or 3.4 %.
-CHECKED_SAMPLES = 32
 
 
 def generate(
@@ -60,8 +61,7 @@ def generate(
     model: Any = generation.model
     is_function = generation.abilities.is_function
     if is_function:
-        # pdmd recognises a function partly by the first sample that it returns. So that sample has to be made before
-        # the samples' identities are computed. It also shows whether the function makes clips or images.
+        # The record of a function has the checksum of its first sample, which also shows whether it makes clips.
         call_model(model.warm_up, generation, generation.samples()[:1])
         check_length(generation, generation.abilities.first_length)
 
@@ -69,12 +69,12 @@ def generate(
     planned = {generation.identity(prompt, seed): (prompt, seed) for prompt, seed in generation.samples()}
     due_this_round = {key: (prompt, seed) for key, (prompt, seed) in planned.items() if generation.is_in_round(prompt)}
     if shard.rank == 0:  # it prepares the folder while the other ranks wait
-        resume(generation, out, planned)
-        if generation.may_change_unseen and not generation.is_continued and has_samples(out):
-            _start_anew_if_changed(generation, out, planned, progress, log)
+        resume(generation, out, planned, partial(_still_makes, generation, out, planned, progress, log))
     shard.wait()
     if shard.rank > 0:
         check_same_model(generation, out, shard.rank)
+    if is_function and not generation.is_continued:
+        _check_same_function(generation, shard)
     existing = {str(sample.identity): sample for sample in read_manifest(out / "manifest.jsonl")}
     missing = due_this_round.keys() - existing.keys()
     batches = shard.own_batches(list(planned), missing, generation.batch_size)
@@ -104,48 +104,65 @@ def generate(
             done += len(missing.intersection(batch))
             progress(done, total)
     samples = finish_on_all_ranks(out, due_this_round, shard, existing | writer.saved)
+    if shard.rank == 0:
+        delete_replaced(out, samples.values())
     return [samples[key] for key in due_this_round if key in samples]
 
 
-def _start_anew_if_changed(
+def _still_makes(
     generation: Generation,
     out: Path,
     planned: Mapping[str, tuple[Prompt, int]],
     progress: Update,
     log: Callable[[str], object],
-) -> None:
-    """Make some samples of an interrupted command again, and set all of them aside unless these are identical."""
-    saved = merge_manifests(out, planned)
-    batches = _batches_to_check(list(planned), saved, generation.batch_size)
-    inputs = []
-    for batch in batches:
-        inputs.append([planned[key] for key in batch])
-    if batches:
-        log(f"{generation.model.name}: checking that it still makes the samples of the interrupted command")
-
-    is_unchanged = False  # if no sample can be checked, none is kept
-    for done, (batch, videos) in enumerate(zip(batches, generate_batches(generation, inputs), strict=True), 1):
-        remade = [(video, saved[key]) for key, video in zip(batch, videos, strict=True) if key in saved]
-        is_unchanged = all(is_saved_as(generation, video, sample) for video, sample in remade)
-        if not is_unchanged:
-            break
+    saved: Mapping[str, Sample],
+    count: int,
+) -> bool:
+    """Make `count` of the `saved` samples again, and return whether they are the same, but for the model's noise."""
+    batches = _batches_to_check(list(planned), saved, generation.batch_size, count)
+    if not batches:  # if no sample can be checked, none is kept
+        return False
+    log(f"{generation.model.name}: checking that it still makes the samples in {out}")
+    noise = Noise()
+    for done, batch in enumerate(batches, 1):
+        places = [place for place, key in enumerate(batch) if key in saved]
+        old = np.stack([read_video(out / saved[batch[place]].file).frames for place in places])
+        remake = partial(_remake, generation, [planned[key] for key in batch], places)
+        if not noise.explains(old, remake, partial(as_stored, generation)):
+            return False
         progress(done, len(batches))
-    if not is_unchanged:
-        place = set_outdated_aside(out)
-        merge_manifests(out, planned)  # writes an empty manifest
-        note(f"{out} had samples that {generation.model.name} has not made again; they are now in {place}")
+    return True
 
 
-def _batches_to_check(keys: Sequence[str], saved: Mapping[str, Sample], batch_size: int) -> list[Sequence[str]]:
-    """Return the batches with one `saved` sample of each prompt, as far as CHECKED_SAMPLES allows. The `keys` are the
-    identities of all planned samples, in their order."""
-    start_by_prompt = {}
+def _batches_to_check(keys: Sequence[str], saved: Mapping[str, Sample], size: int, count: int) -> list[Sequence[str]]:
+    """Return batches with `count` of the `saved` samples. The `keys` are the identities of all planned samples, in
+    their order. Unless all samples are to be checked, one of each prompt is enough."""
+    starts: dict[str, int] = {}
     for place, key in enumerate(keys):
         if key in saved:
-            start_by_prompt[saved[key].id] = place - place % batch_size
-    batches = [keys[start : start + batch_size] for start in set(start_by_prompt.values())]
-    batches.sort(key=lambda batch: batch[0])  # an identity is a hash, so this shuffles them
-    return batches[: max(1, CHECKED_SAMPLES // batch_size)]
+            starts.setdefault(saved[key].id if count < EVERY_SAMPLE else key, place - place % size)
+    batches = [keys[start : start + size] for start in sorted(set(starts.values()))]
+    batches[1:] = sorted(batches[1:], key=lambda batch: batch[0])  # an identity is a hash, so this shuffles them
+    return batches[: math.ceil(count / size)]
+
+
+def _remake(generation: Generation, batch: Sequence[tuple[Prompt, int]], places: Sequence[int] = (0,)) -> np.ndarray:
+    """Make a batch, and return the samples at these places in it."""
+    return next(generate_batches(generation, [batch]))[list(places)]
+
+
+def _check_same_function(generation: Generation, shard: Shard) -> None:
+    """Raise UserError unless this rank's function makes the same first sample as that of rank 0, but for its noise. All
+    ranks must call this."""
+    if len(set(shard.gather(generation.model.identity[FIRST_SAMPLE]))) == 1:
+        return
+    remake = partial(_remake, generation, generation.samples()[:1])
+    of_rank_0 = shard.gather(remake() if shard.rank == 0 else None)[0]
+    if shard.rank > 0 and not Noise().explains(of_rank_0, remake):
+        raise UserError(
+            f"rank {shard.rank} has another {generation.model.name} than rank 0: its first sample differs; give all "
+            "processes the same files, and the same versions of libraries"
+        )
 
 
 def generate_batches(

@@ -7,7 +7,7 @@ from dataclasses import KW_ONLY, dataclass, field
 from typing import TYPE_CHECKING, Any, Literal
 
 from pdmd.errors import UserError, check_known, check_number
-from pdmd.io.arguments import as_float, as_int, as_list, as_text, optional, refusal
+from pdmd.io.arguments import as_flag, as_float, as_int, as_list, as_text, optional, refusal
 
 if TYPE_CHECKING:  # `import pdmd` needs no torch
     from torch import Tensor, nn
@@ -52,6 +52,9 @@ class FlowModel:
         frames: The number of frames in a clip. Give it if the shape of the pixels does not show that they are clips.
         fps: The frame rate of clips.
         name: The teacher's name in tables and in the names of folders.
+        check_convention: Whether pdmd refuses a network that denoises well only with another convention.
+        check_code: Whether pdmd refuses code that no longer computes what it did in training, or in which a copy of
+            `net` still uses some parameters of the original.
     """
 
     net: nn.Module = field(repr=False)
@@ -70,6 +73,8 @@ class FlowModel:
     frames: int | None = None
     fps: int = 16
     name: str = "teacher"
+    check_convention: bool = True
+    check_code: bool = True
 
     def __post_init__(self) -> None:
         from torch import nn
@@ -110,6 +115,8 @@ class FlowModel:
             "frames": optional(as_int, "frames", self.frames),
             "fps": _as_rate(self.fps),
             "name": as_text("name", self.name),
+            "check_convention": as_flag("check_convention", self.check_convention),
+            "check_code": as_flag("check_code", self.check_code),
         }
         for name, value in converted.items():
             object.__setattr__(self, name, value)

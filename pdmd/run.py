@@ -27,7 +27,7 @@ import dataclasses
 import json
 import os
 import shlex
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -35,7 +35,7 @@ import numpy as np
 import torch
 
 from pdmd.config import ADVISED_CHANGES, RECORDED_CHANGES, Config
-from pdmd.config.run_record.recorded_teacher import is_same_teacher, remember_place, teacher_differences
+from pdmd.config.run_record.recorded_teacher import remember_place, teacher_difference, teacher_record
 from pdmd.config.run_record.run_config import (
     TrainerRecord,
     read_config,
@@ -46,7 +46,7 @@ from pdmd.config.run_record.run_config import (
 from pdmd.distributed import processes
 from pdmd.errors import UserError
 from pdmd.io.console.once import log_once_per_command
-from pdmd.io.files import check_new, identity_without_path, lock_folder, parse_json, remove_folder, write_bytes
+from pdmd.io.files import check_new, lock_folder, parse_json, remove_folder, write_bytes
 from pdmd.io.libraries.installed import version_of
 from pdmd.io.libraries.requirements import problem_of
 from pdmd.io.records import differences
@@ -54,10 +54,7 @@ from pdmd.io.user_code.function_name import FUNCTION_NAME
 from pdmd.media import contact_sheet, write_png
 from pdmd.teachers.interface import Teacher
 from pdmd.teachers.sources.model_files import STUDENT_FILE, SettingChange, has_student, pin_record
-from pdmd.teachers.sources.model_source import other_checksums_of
-from pdmd.teachers.sources.pipeline_folder import OTHER_FILES, changed_files
 from pdmd.teachers.sources.run_layout import CHECKPOINTS, PROBE_FILE, RUNS, STUDENT, best_students
-from pdmd.upgrade.identities import identities_of
 from pdmd.upgrade.logs import numbered_logs, upgraded_teacher_row
 from pdmd.upgrade.runs import VERSION
 from pdmd.version import __version__
@@ -90,9 +87,15 @@ class Run:
 
     @classmethod
     def create(
-        cls, folder: Path, config: Config, trainer: TrainerRecord | None = None, usual_ema: float | None = None
+        cls,
+        folder: Path,
+        config: Config,
+        trainer: TrainerRecord | None = None,
+        usual_ema: float | None = None,
+        stated: Collection[str] = (),
     ) -> Run:
         """Make a new run in `folder`. `usual_ema` is the recipe's decay of the EMA, if the run is too short for it.
+        `stated` names the settings that the user has given.
 
         Raises UserError if the folder exists; nothing is overwritten.
         """
@@ -105,7 +108,8 @@ class Run:
             run.content["trainer"] = dataclasses.asdict(trainer)
         if usual_ema:
             run.content["usual_ema"] = usual_ema
-        run._write_content()
+        run.content["stated"] = sorted(stated)
+        run.write_content()
         return run
 
     @classmethod
@@ -192,38 +196,41 @@ class Run:
         began with; empty if it has not begun."""
         return self.content.get("made_of") or {}
 
-    def note_or_compare(self, teacher: Teacher, prompts: str) -> list[str]:
+    def note_or_compare(self, teacher: Teacher, prompts: str, start: str = "") -> list[str]:
         """Record in config.json what a new run begins with. For a resumed run, compare it with that record instead.
 
-        The record has the teacher's identity, its commit on the hub and the checksums of its vocabularies, the checksum
-        of the `prompts`, the library versions and the number of threads.
+        The record has the teacher's checksums and settings, the checksums of the `prompts` and of the weights that the
+        student `start`s from, the library versions and the number of threads.
 
-        Returns lines about other versions or threads. Raises UserError if the teacher or the prompts changed.
+        Returns lines about other versions or threads. Raises UserError if an input has changed.
         """
         versions = {name: version_of(name) for name in LIBRARIES if version_of(name)}
-        current = {
-            "teacher": identity_without_path(teacher.identity()),
-            OTHER_FILES: other_checksums_of(teacher),
+        current = teacher_record(teacher) | {
             "prompts": prompts,
+            "start_from": start,
             "versions": versions,
             "threads": torch.get_num_threads(),
         }
         current = json.loads(json.dumps(current))  # tuples become lists, as in the file
         if self.begun_with:
-            self.check_same(teacher, prompts)
+            self.check_same(teacher, prompts, start)
             return self._environment_changes(current)
         self.content["made_of"] = current | pin_record(teacher.pin)
-        self._write_content()
+        self.write_content()
         return []
 
-    def check_same(self, teacher: Teacher, prompts: str) -> None:
-        """Raise UserError if the run began with another teacher, or with another checksum of `prompts`."""
-        if not is_same_teacher(self.begun_with, identities_of(teacher)):
-            difference = f"teacher ({teacher_differences(self.begun_with.get('teacher'), teacher.identity())})"
-        elif changed := changed_files(self.begun_with.get(OTHER_FILES), other_checksums_of(teacher)):
-            difference = f"teacher (its {changed[0]} has changed)"
-        elif self.begun_with.get("prompts") != prompts:
+    def check_same(self, teacher: Teacher | None = None, prompts: str = "", start: str = "") -> None:
+        """Raise UserError if the run began with another teacher, or with another checksum of its `prompts` or of the
+        weights that the student `start`s from. An input that is not given is not compared."""
+        recorded = self.begun_with
+        if not recorded:  # the run stopped before it recorded anything
+            return
+        if teacher and (changed := teacher_difference(recorded, teacher)):
+            difference = f"teacher ({changed})"
+        elif prompts and recorded.get("prompts") != prompts:
             difference = "prompts (the checksum in its config.json differs)"
+        elif start and recorded.get("start_from", start) != start:
+            difference = "start_from (the checksum of its weights differs)"
         else:
             return
         raise UserError(
@@ -272,8 +279,7 @@ class Run:
         remember_place(self.content, self.config, config)
         self.config = config
         self.content |= {"config": dataclasses.asdict(config), "started_in": str(Path.cwd())}
-        if self._is_writer:
-            self._write_content()
+        self.write_content()
 
     def _record_changes(self, config: Config, earlier_changes: list[SettingChange], step: int) -> None:
         """Note in `content` how `config` differs from the run's settings, from this step on.
@@ -293,8 +299,9 @@ class Run:
         if changes:
             self.content["changes"] = [dataclasses.asdict(change) for change in changes]
 
-    def _write_content(self) -> None:
-        write_bytes(self.folder / "config.json", (json.dumps(self.content, indent=1) + "\n").encode())
+    def write_content(self) -> None:
+        if self._is_writer:
+            write_bytes(self.folder / "config.json", (json.dumps(self.content, indent=1) + "\n").encode())
 
     # The log and the previews
 

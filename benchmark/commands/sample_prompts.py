@@ -8,9 +8,11 @@ A model with `first_frames` takes an input image for each prompt. A test world i
 which can draw such images from their descriptions.
 """
 
+import re
 import sys
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
+from itertools import product
 from pathlib import Path
 from typing import Any
 
@@ -45,13 +47,14 @@ SETTINGS = ("seed", "negative_prompt", "steps", "guidance", "frames", "height", 
 @dataclass(frozen=True)
 class PromptJob:
     """The options of `pdmd sample` that say what is sampled. `images` are the input of every prompt. Without `seeds`,
-    each prompt gets its number in the file as its seed."""
+    each prompt gets its number in the file as its seed. `stated` names the SETTINGS that the user has given."""
 
     file: Path
     out: Path
     seeds: Sequence[int] = ()
     frames: int | None = None
     images: Sequence[Path] = ()
+    stated: Collection[str] = ()
 
 
 def check_prompts(job: PromptJob, outline: Outline | None) -> None:
@@ -62,7 +65,22 @@ def check_prompts(job: PromptJob, outline: Outline | None) -> None:
         _prompts_for(outline, job)
     else:
         load_prompts(MOTION, "open", job.file)
+    _check_no_settings(job)
     read_rows(job.file, warn, SETTINGS)
+
+
+def _check_no_settings(job: PromptJob) -> None:
+    """Raise UserError if the file has a column such as `seed`, unless the option of that name replaces it."""
+    columns: dict[str, None] = {}  # an ordered set
+    for _, row in read_rows(job.file):
+        columns |= {column: None for column, cell in row.items() if cell not in (None, "")}
+    for column, setting in product(columns, SETTINGS):
+        is_named_so = re.search(rf"(\b|_){setting}s?$", column.casefold())  # such as "Seeds" or "noise_seed"
+        if is_named_so and setting not in job.stated:
+            raise UserError(
+                f"{job.file}: pdmd cannot follow the column {column!r} for each prompt; to set one value for all, "
+                f"give --{setting.replace('_', '-')}, or else remove the column"
+            )
 
 
 def sample_prompts(model: Any, job: PromptJob) -> None:
@@ -72,7 +90,7 @@ def sample_prompts(model: Any, job: PromptJob) -> None:
     generation = _plan(model, job)
     first_frames.check_no_dropped_inputs(job.file, model)
     texts = [(f"prompt {prompt.id}", prompt.text) for prompt in generation.prompts.prompts]
-    warnings = [*unread_text(model, texts), *first_frames.shape_warnings(model, generation.prompts)]
+    warnings = unread_text(model, texts)
     warnings.append(first_frames.unused_files(job.file, model, "--image" if job.images else ""))
     for warning in filter(None, warnings):
         warn(warning)

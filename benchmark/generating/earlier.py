@@ -4,6 +4,10 @@ Samples can take hours, so they are not thrown away. Suppose that a model was be
 with 8. `make_room` moves the old samples and their result into out/earlier/SAMPLER-HASH/, and says why. If the model is
 later run with 4 steps again, they move back and are reused.
 
+Samples that a model has to make anew with the same settings move into earlier/outdated/, and never come back. The sets
+that were there before become outdated-2/ and so on. Such a set is deleted once the model has finished all its samples
+again, so a job that runs every day does not fill the disk, and a short trial never displaces a whole benchmark.
+
 A "record" is the content of a folder's generation.json, which says how its samples were made. A "series" is all samples
 of one model with the same settings and the same file of prompts. `out` holds one series at a time.
 """
@@ -11,32 +15,41 @@ of one model with the same settings and the same file of prompts. `out` holds on
 import re
 import shutil
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from shlex import quote
 from typing import Any
 
 from pdmd.errors import UserError, note
-from pdmd.io.checksums import json_sha256
+from pdmd.io.checksums import json_sha256, sha256
 from pdmd.io.files import identity_without_path, parse_json
+from pdmd.io.markers import ownership_of
 from pdmd.io.outputs import EARLIER, free_place, move_aside
 from pdmd.io.records import Difference, differences
 from pdmd.teachers.sources.model_files import PIN
+from pdmd.teachers.sources.model_source import FUNCTION
 
 from ..results.saved import has_own_items
 from ..results.schema import Result, load
+from ..samples.manifest import Sample, is_file, read_manifest
 
 RECORD = "generation.json"
 #: The record's key for the timesteps and the guidance with which the network was called.
 SCHEDULE = "schedule"
-#: FILES is all that a benchmark writes beside the record: the result, the manifests that list the samples, and last the
-#: samples themselves, in media/. Anything else in the folder is the user's.
+#: The key in a function's identity for the checksum of its first sample.
+FIRST_SAMPLE = "first_sample"
+#: The file that marks samples whose command has not finished (reuse.py).
+UNFINISHED = ".unfinished"
+#: A benchmark writes these beside the record: the result, the manifests that list the samples, and the samples
+#: themselves, in media/. Anything else in the folder is the user's.
 RESULT_FILES = (
     *("result.json", "report.md", "report.html", "clips.png", "seeds.png"),
     *("items.csv", "prompts.csv", "embeddings.npz", "dinov[23].npz", "signatures.npz"),
 )
 MANIFESTS = ("manifest*.jsonl", "others.jsonl")
-FILES = (*RESULT_FILES, *MANIFESTS, "media")
+SAMPLE_FILES = (UNFINISHED, *MANIFESTS, "media")
+FILES = (*RESULT_FILES, *SAMPLE_FILES)
 #: The folder in earlier/ for the samples that a model has had to make anew, although its settings were the same.
 OUTDATED = "outdated"
 #: It is appended to a teacher's name if another model of the benchmark has the same name.
@@ -47,7 +60,7 @@ OPTIONS = ("batch_size", "steps", "guidance", "shift", "height", "width", "dtype
 ENTRY_NAMES = {
     "sha256": "the model's checksum",
     "configuration": "the checksum of its configuration",
-    "first_sample": "the checksum of its first sample",
+    FIRST_SAMPLE: "the checksum of its first sample",
     "fine_tune": "lora",
     "added_lora": "lora",
 }
@@ -68,7 +81,7 @@ def make_room(out: Path, record: Mapping[str, Any]) -> None:
         elif series_name(previous) != series_name(record) and has_samples(out):
             _set_samples_aside(out, previous, record)
         if not has_samples(out):
-            _bring_back(out, out / EARLIER / series_name(record))
+            _bring_back(out, series_name(record))
         if not has_samples(out):
             _copy_from_other_name(out, record)
     except OSError as error:
@@ -93,7 +106,7 @@ def _series(record: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any], 
     """
     model = {
         key: value
-        for key, value in identity_without_path(record["model"]).items()
+        for key, value in identity_without_path(lasting_identity(record["model"])).items()
         if key not in ("name", "domain", PIN)
     }
     media = {key: record["media"].get(key) for key in ("fps", "video", "batch_size")}
@@ -103,6 +116,12 @@ def _series(record: Mapping[str, Any]) -> tuple[dict[str, Any], dict[str, Any], 
     # For image-to-video, `first_frames` lists each prompt's input image. Only the first is hashed, since the list's
     # length depends on --limit.
     return model, media, record["prompts"].get("sha256"), first_frames[:1]
+
+
+def lasting_identity(identity: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a model's identity without the checksum of a function's first sample, which any rounding changes."""
+    is_function = identity.get("kind") == FUNCTION
+    return {key: value for key, value in identity.items() if not (is_function and key == FIRST_SAMPLE)}
 
 
 def record_in(folder: Path) -> Mapping[str, Any] | None:
@@ -152,12 +171,16 @@ def _set_samples_aside(out: Path, previous: Mapping[str, Any], record: Mapping[s
     note(f"{out} had other samples: {listed(changes)}; they are now in {place}; {way_back(changes)}")
 
 
-def _bring_back(out: Path, place: Path) -> None:
-    """Move the samples and the result that were set aside in `place` back into `out`, if there are any."""
-    if place.is_dir():
-        _move_samples_and_result(place, out)
-        if not any(place.iterdir()):
-            place.rmdir()
+def _bring_back(out: Path, series: str) -> None:
+    """Move the samples of a series and their result from earlier/ back into `out`, if there are any."""
+    sampler, _, _ = series.rpartition("-")
+    for place in sorted(out.glob(f"{EARLIER}/{sampler}-*")):
+        record = record_in(place)
+        if record and series_name(record) == series:
+            _move_samples_and_result(place, out)
+            if not any(place.iterdir()):
+                place.rmdir()
+            return
 
 
 def _move_samples_and_result(folder: Path, to: Path) -> None:
@@ -169,7 +192,7 @@ def _move_samples_and_result(folder: Path, to: Path) -> None:
     to.mkdir(parents=True, exist_ok=True)
     if (folder / RECORD).is_file():
         shutil.copyfile(folder / RECORD, to / RECORD)
-    move_aside({entry: to / entry.name for entry in _matching_paths(folder, FILES)})
+    move_aside({entry: to / entry.name for entry in _samples_and_result(folder)})
     (folder / RECORD).unlink(missing_ok=True)
 
 
@@ -185,12 +208,46 @@ def set_aside(out: Path, patterns: Sequence[str], name: str, what: str) -> None:
 
 
 def set_outdated_aside(out: Path) -> Path:
-    """Move the samples in `out` and their result into earlier/, from where they are never restored, and return their
-    folder. They replace the last such samples, so that a job that runs every day does not fill the disk."""
+    """Move the samples in `out` and their result into earlier/outdated/, and return that folder."""
     place = out / EARLIER / OUTDATED
-    shutil.rmtree(place, ignore_errors=True)
-    move_aside({entry: place / entry.name for entry in _matching_paths(out, FILES)})
+    if place.exists():
+        move_aside({place: free_place(place)})
+    move_aside({entry: place / entry.name for entry in _samples_and_result(out)})
     return place
+
+
+def delete_replaced(out: Path, finished: Collection[Sample]) -> None:
+    """Delete each older set of outdated samples whose prompts and seeds are all among the `finished` samples. The last
+    set stays in any case, and so does every file that pdmd has not written, or that somebody has changed."""
+    covered = {(sample.prompt, sample.seed) for sample in finished}
+    for place in (out / EARLIER).glob(f"{OUTDATED}-[0-9]*"):
+        with suppress(UserError, OSError):  # with a damaged manifest, it is unknown which files are pdmd's
+            manifests = _matching_paths(place, MANIFESTS)
+            samples = []
+            for manifest in manifests:
+                samples += read_manifest(manifest, torn_tail=True)
+            if manifests and all((sample.prompt, sample.seed) in covered for sample in samples):
+                _delete_set(place, samples, manifests)
+
+
+def _delete_set(place: Path, samples: Sequence[Sample], manifests: Sequence[Path]) -> None:
+    """The manifests go last, so that the next command can complete an interrupted deletion."""
+    for sample in samples:
+        if is_file(place, sample.file) and sha256(place / sample.file) == sample.sha256:
+            (place / sample.file).unlink()
+    results = [file for file in _matching_paths(place, RESULT_FILES) if not ownership_of(file).is_edited]
+    for file in *results, place / UNFINISHED, *manifests:
+        file.unlink(missing_ok=True)
+    for folder in place / "media", place:
+        with suppress(OSError):  # it has a file of the user's
+            folder.rmdir()
+
+
+def _samples_and_result(folder: Path) -> list[Path]:
+    """Return what pdmd has written into a folder beside the record, with media/ last. Without a result, a file such as
+    prompts.csv is the user's."""
+    has_result = (folder / "result.json").exists() or has_own_items(folder)
+    return _matching_paths(folder, FILES if has_result else SAMPLE_FILES)
 
 
 def _matching_paths(folder: Path, patterns: Sequence[str]) -> list[Path]:

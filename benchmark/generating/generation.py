@@ -24,7 +24,7 @@ from pdmd.teachers.sources.model_source import FUNCTION
 
 from ..samples.rounds import PLANNED, PLANNED_SEEDS
 from ..suites import ONLY_SAMPLES, SEED_BLOCK, Suite
-from .earlier import RECORD, SCHEDULE, record_in
+from .earlier import RECORD, SCHEDULE, lasting_identity, record_in
 
 if TYPE_CHECKING:
     from pdmd.sample import Model
@@ -44,6 +44,7 @@ class Generation:
     round_ids      with --until-decided, the ids of the prompts of all rounds so far; None if all are sampled at once
     planned_seeds  if rounds add seeds, the number that the last round would have; otherwise 0
     is_reference   whether its samples only serve to judge others, as a base's do; they are then always reused
+    has_base       whether the command is known to have a base, as one that measures a single model has not
     has_user_code  whether the model is the user's module or object, whose code its identity does not cover
     is_continued   whether this command has sampled the model before, in an earlier round
     """
@@ -56,6 +57,7 @@ class Generation:
     round_ids: frozenset[str] | None = None
     planned_seeds: int = 0
     is_reference: bool = False
+    has_base: bool = False
     has_user_code: bool = False
     is_continued: bool = False
 
@@ -67,6 +69,11 @@ class Generation:
     def may_change_unseen(self) -> bool:
         """Whether the model may be judged, and runs a user's code, which can change while its identity stays."""
         return not self.is_reference and (self.has_user_code or self.abilities.is_function)
+
+    @property
+    def outlasts_upgrades(self) -> bool:
+        """Whether its samples may be reused after an upgrade of the libraries."""
+        return self.is_reference or (not self.has_base and self.model.identity.get("kind") == "teacher")
 
     def samples(self) -> list[tuple[Prompt, int]]:
         """Return the prompt and the seed of each sample, in the order in which they are cut into batches.
@@ -87,7 +94,7 @@ class Generation:
 
     def identity(self, prompt: Prompt, seed: int, model_identity: Mapping[str, Any] | None = None) -> str:
         """Return the hash of everything that determines a sample. A `model_identity` replaces the model's own."""
-        model = identity_without_path(model_identity or self.model.identity)
+        model = identity_without_path(model_identity or lasting_identity(self.model.identity))
         inputs = [prompt.id, prompt.text, seed, self.suite.frames, self.batch_size, codec_record(self.codec)]
         content = [model, float(self.model.fps), *inputs]
         if prompt.first_frame:
@@ -129,6 +136,8 @@ class Generation:
         if self.planned_seeds:
             record["suite"][PLANNED_SEEDS] = self.planned_seeds
         record |= first_frames_record(self.prompts)
+        if model.first_frames and abilities.crops_images:
+            record["crops_images"] = True
         if abilities.states_noise_order:
             record["noise"] = abilities.model.noise_order
         if teacher := abilities.teacher:
@@ -183,6 +192,11 @@ class Abilities:
     def states_noise_order(self) -> bool:
         """Whether it has `noise_order`, the order in which a seed's random numbers fill a latent."""
         return hasattr(self.model, "noise_order")
+
+    @property
+    def crops_images(self) -> bool:
+        """Whether it crops an input image to the shape of its samples. It then has a `size` too."""
+        return getattr(self.model, "crops_images", False)
 
     @property
     def can_be_timed(self) -> bool:

@@ -32,17 +32,24 @@ from pdmd.teachers.sources.pipeline_folder import OTHER_FILES
 
 from ..samples.manifest import OTHER_SAMPLES, RANK_MANIFESTS, Sample, grouped, is_file, manifest_line, read_manifest
 from ..samples.record import GenerationRecord
-from ..upgrade.samples import with_todays_identities
-from .earlier import RECORD, make_room, record_in, recorded_schedule
+from ..upgrade.samples import with_todays_identities, without_first_sample
+from .earlier import RECORD, lasting_identity, make_room, record_in, recorded_schedule, set_outdated_aside
 from .generation import Generation, write_record
-from .reuse import LIBRARIES, drop_outdated_samples
+from .reuse import LIBRARIES, drop_outdated_samples, libraries_of, mark_unfinished, samples_to_check
 from .shard import Shard
 
 
-def resume(generation: Generation, out: Path, wanted: Mapping[str, tuple[Prompt, int]]) -> None:
+def resume(
+    generation: Generation,
+    out: Path,
+    wanted: Mapping[str, tuple[Prompt, int]],
+    still_makes: Callable[[Mapping[str, Sample], int], bool],
+) -> None:
     """Prepare a folder for the `wanted` samples, and list in its manifest those that can be reused.
 
     Another model's samples are moved aside, and so are outdated samples of this model. Only rank 0 calls this.
+
+    `still_makes(samples, count)` makes `count` of these samples again, and returns whether they are the same.
     """
     # In two rare cases a sample is still good although its identity has changed. It then gets the new identity.
     if adopted := with_todays_identities(_listed_samples(out), generation, wanted, out):
@@ -53,10 +60,18 @@ def resume(generation: Generation, out: Path, wanted: Mapping[str, tuple[Prompt,
     has_wanted_samples = any(sample.identity in wanted for sample in _listed_samples(out))
     if not has_wanted_samples:
         make_room(out, record)  # sets another model's samples aside, and restores this model's earlier ones
-    libraries = drop_outdated_samples(generation, out)
+    drop_outdated_samples(generation, out)
+    if upgraded := without_first_sample(_all_listed(out).values(), generation, record_in(out)):
+        _replace_manifests(out, upgraded)
+    if count := samples_to_check(generation, out, _all_listed(out).values()):
+        is_unchanged = still_makes(merge_manifests(out, wanted, partial(_is_intact, out)), count)
+        if not is_unchanged:
+            place = set_outdated_aside(out)
+            note(f"{out} had samples that {generation.model.name} has not made again; they are now in {place}")
     # Reused samples keep the schedule that the record had for them.
     other_files = {OTHER_FILES: other_checksums_of(generation.model)}
-    write_record(out, record | recorded_schedule(out, record) | {LIBRARIES: libraries} | other_files)
+    write_record(out, record | recorded_schedule(out, record) | {LIBRARIES: libraries_of(out)} | other_files)
+    mark_unfinished(generation, out, _all_listed(out).values())
     for half_written in (out / "media").glob(PART):
         half_written.unlink()
     merge_manifests(out, wanted, partial(_is_intact, out))
@@ -132,6 +147,18 @@ def _samples_by_identity(manifests: Sequence[Path]) -> dict[str, Sample]:
     return samples
 
 
+def _all_listed(out: Path) -> dict[str, Sample]:
+    """Return the samples in all manifests of a folder, by identity."""
+    return _samples_by_identity([out / OTHER_SAMPLES, out / "manifest.jsonl", *sorted(out.glob(RANK_MANIFESTS))])
+
+
+def _replace_manifests(out: Path, samples: Iterable[Sample]) -> None:
+    """Make manifest.jsonl, with these samples, the only manifest of a folder."""
+    _write_manifest(out / "manifest.jsonl", samples)
+    for manifest in out / OTHER_SAMPLES, *out.glob(RANK_MANIFESTS):
+        manifest.unlink(missing_ok=True)
+
+
 def _is_intact(out: Path, sample: Sample) -> bool:
     return is_file(out, sample.file) and digest(out / sample.file) == sample.sha256
 
@@ -152,7 +179,8 @@ def check_same_model(generation: Generation, out: Path, rank: int) -> None:
     if not record.is_file():
         raise UserError(f"rank {rank} does not see {record}: the processes do not share one folder")
     recorded = parse_json(record.read_bytes())["model"]
-    own_identity = parse_json(json.dumps(identity_without_path(generation.model.identity)))  # as in the file
+    identity = identity_without_path(lasting_identity(generation.model.identity))
+    own_identity = parse_json(json.dumps(identity))  # as in the file
     if changes := differences(recorded, own_identity, own_identity):
         change = changes[0]
         raise UserError(
@@ -173,7 +201,7 @@ def _follow_edited_list(generation: Generation, out: Path, wanted: Mapping[str, 
     previous = GenerationRecord.read(record_in(out))
     if not previous.stored or previous.prompts.sha256 == generation.prompts.sha256:
         return
-    listed = _samples_by_identity([out / OTHER_SAMPLES, out / "manifest.jsonl", *sorted(out.glob(RANK_MANIFESTS))])
+    listed = _all_listed(out)
     unwanted = [sample for key, sample in listed.items() if key not in wanted]
     unwanted_by_text = grouped(unwanted, lambda sample: sample.prompt)
 
@@ -222,6 +250,4 @@ def _move_samples(out: Path, listed: Mapping[str, Sample], moves: Mapping[str, S
     for key, sample in moves.items():
         with keeping_earlier(out / sample.file) as path:  # the sample of a deleted line may have that name
             temporary[key].replace(path)
-    _write_manifest(out / "manifest.jsonl", [moves.get(key, sample) for key, sample in listed.items()])
-    for manifest in out / OTHER_SAMPLES, *out.glob(RANK_MANIFESTS):
-        manifest.unlink(missing_ok=True)
+    _replace_manifests(out, [moves.get(key, sample) for key, sample in listed.items()])

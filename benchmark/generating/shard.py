@@ -15,10 +15,6 @@ from pdmd.errors import UserError, note
 BARRIER_TIMEOUT = timedelta(days=30)  # other ranks may have hours of clips left to make
 
 
-class LostProcessError(UserError):
-    """Another rank has ended, so this one cannot go on."""
-
-
 @dataclass(frozen=True)
 class Shard:
     """Process number `rank` of `count` processes that work together.
@@ -96,4 +92,4 @@ def _from_all_ranks(value: Any) -> list[Any]:
         if not processes.lost_peer(error):
             raise
         advice = "see its error, and repeat the command, which keeps the finished work"
-        raise LostProcessError(f"another process of this benchmark has ended; {advice}") from error
+        raise UserError(f"another process of this benchmark has ended; {advice}") from error

@@ -25,7 +25,7 @@ from pdmd.errors import first_line, note
 from pdmd.io.checksums import digest
 from pdmd.io.outputs import keeping_earlier
 from pdmd.io.prompt_files.prompt_set import Prompt
-from pdmd.media import write_png, write_video
+from pdmd.media import read_video, write_png, write_video
 
 from ..samples.manifest import Sample
 from .generation import Abilities, Generation
@@ -140,15 +140,17 @@ def save_sample(generation: Generation, out: Path, new: NewSample, rank: int = 0
     return sample
 
 
-def is_saved_as(generation: Generation, video: np.ndarray, sample: Sample) -> bool:
-    """Return whether these pixels give the same file as a `sample`. The codec may be lossy, so they are encoded."""
+def as_stored(generation: Generation, videos: np.ndarray) -> np.ndarray:
+    """Return samples, uint8 (n, frames, H, W, 3), as they would be read from their files. The codec may be lossy."""
+    if videos.shape[1] == 1:
+        return videos
     with TemporaryDirectory() as scratch:
-        path = Path(scratch, "sample").with_suffix(Path(sample.file).suffix)
-        is_same_kind = (len(video) == 1) == (path.suffix == ".png")
-        if not is_same_kind:
-            return False
-        _encode(generation, video, path)
-        return digest(path) == sample.sha256
+        path = Path(scratch, "sample").with_suffix(generation.codec.suffix)
+        stored = []
+        for video in videos:
+            _encode(generation, video, path)
+            stored.append(read_video(path).frames)
+        return np.stack(stored)
 
 
 def _encode(generation: Generation, video: np.ndarray, path: Path) -> None:

@@ -72,9 +72,13 @@ def _may_be_teacher(result: Result, recorded: Mapping[str, Any] | None) -> bool:
 
 
 def _has_recorded_weights(result: Result, recorded: Mapping[str, Any]) -> bool:
-    model = maker_of(result)
+    return has_recorded_weights(result.model, maker_of(result), recorded)
+
+
+def has_recorded_weights(name: str, model: Mapping[str, Any], recorded: Mapping[str, Any]) -> bool:
+    """Return whether the model with this name and identity is the teacher that a student has `recorded`."""
     has_same_checksum = model.get("sha256") == recorded.get("sha256")
-    has_same_name = result.model == Path(str(recorded.get("name"))).name
+    has_same_name = name == Path(str(recorded.get("name"))).name
     return (has_same_checksum or has_same_name) and _lora_checksums(model) == _lora_checksums(recorded)
 
 

@@ -42,7 +42,6 @@ from pdmd.io.prompt_files.image_columns import (
 from pdmd.io.prompt_files.prompt_file import read_rows
 from pdmd.io.prompt_files.prompt_set import FirstFrame, Prompt, PromptSet
 from pdmd.media import read_video
-from pdmd.teachers.input_images import aspect_ratio, shape_warning
 from pdmd.teachers.sources.published import HUB_IDS, TI2V_ADVICE
 
 from ..generate import generate, needs_clips_message
@@ -313,26 +312,6 @@ def unused_files(file: Path, model: Model, replaced_by: str = "", names_samples:
         reason = f"{model.name} takes no image; to use them, name such a model"
     columns = "" if unused == ["file_name"] else f" in {' and '.join(map(repr, unused))}"  # a text file has no header
     return f"{file}: its images{columns} are not used, since {reason}"
-
-
-def shape_warnings(model: Any, prompts: PromptSet) -> list[str]:
-    """Return a warning if some first frames have another aspect ratio than the model's samples, and otherwise [].
-
-    Only pdmd's own models get this warning. They would also warn by themselves, but only of the first such image that
-    they meet. To avoid two warnings, this function sets the model's flag `has_warned_of_shape`.
-    """
-    warns_of_shapes = hasattr(model, "has_warned_of_shape")
-    if not warns_of_shapes:
-        return []
-    if not all(model.size):  # a side of 0 is unknown until the model has made a sample
-        return []
-    paths = [prompt.first_frame.path for prompt in prompts.prompts if prompt.first_frame]
-    ratios = {str(path): aspect_ratio(read_video(path).frames[0]) for path in paths}
-    warning = shape_warning(ratios, model.size)
-    if not warning:
-        return []
-    model.has_warned_of_shape = True
-    return [warning]
 
 
 # --- pdmd bench prepare-i2v

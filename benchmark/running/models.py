@@ -21,7 +21,6 @@ from ..results.saved import read_saved
 from ..samples.rounds import Round, ids_in
 from ..samples.sample_folder import SampleFolder, read_media
 from ..samples.speed import Speed
-from .first_frames import shape_warnings
 from .request import Request
 from .timed import EarlierRounds, generate_and_time
 from .unloaded import is_in_memory, loaded, takes_no_batches
@@ -119,7 +118,7 @@ def _generate_model(
     model = loaded(generation.model)
     folder = request.out / generation.model.name
     prompts = [(f"prompt {prompt.id}", prompt.text) for prompt in generation.prompts.prompts]
-    for warning in [*unread_text(model, prompts), *shape_warnings(model, generation.prompts)]:
+    for warning in unread_text(model, prompts):
         if request.shard.rank == 0 and warning not in warned:
             warn(warning)
         warned.add(warning)

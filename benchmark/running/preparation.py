@@ -11,7 +11,6 @@ network, or to a NetworkError if it cannot be had or has failed.
 
 import math
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 import numpy as np
@@ -41,7 +40,7 @@ from .first_frames import unused_files, with_first_frames
 from .like_base import check_weights
 from .networks import lasting_failures, load_networks, make_scorer, shares_gpu
 from .request import Request
-from .unloaded import can_unload, give_back_memory, has_user_code, unload
+from .unloaded import can_unload, give_back_memory, unload
 
 if TYPE_CHECKING:
     from pdmd.sample import Model
@@ -64,8 +63,7 @@ def prepare_run(
     for model in request.models:
         prompts = load_prompts(suite, model.domain, request.prompts, request.limit)
         generation = Generation(suite, prompts, model, request.batch_size, request.codec)
-        is_base = model.name == request.certain_base
-        generations.append(replace(generation, is_reference=is_base, has_user_code=has_user_code(model)))
+        generations.append(request.with_role(generation))
     if shard.rank == 0:
         check_sizes(request, networks)
         if request.models:

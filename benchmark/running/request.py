@@ -11,7 +11,7 @@ judged against, and a gate says how much of a metric they may lose.
 from __future__ import annotations  # or inspect.signature would fail on the types that are imported late
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from itertools import cycle, product
 from pathlib import Path
@@ -28,8 +28,9 @@ from ..features.dis import flow_named
 from ..features.estimators import RAFT
 from ..features.without import networks_left_out
 from ..generating.earlier import RESULT_FILES
-from ..generating.generation import BATCH_SIZE
+from ..generating.generation import BATCH_SIZE, Abilities, Generation
 from ..generating.shard import ALONE, Shard
+from ..judging.teacher_results import has_recorded_weights
 from ..results import provenance, schema
 from ..results.reports import JOINT_REPORT
 from ..results.saved import SavedResult, read_saved
@@ -42,6 +43,7 @@ from .first_frames import FOLDER as FIRST_FRAMES_FOLDER
 from .first_frames import check_model
 from .load_user_metrics import load_metrics
 from .settings import converted
+from .unloaded import has_user_code
 
 if TYPE_CHECKING:
     from pdmd.sample import Model
@@ -208,10 +210,22 @@ class Request:
         if len(self.names) < 2:
             return None
         distilled = [model for model in self.models if not model.identity.get("untrained")]
-        has_student = any(model.identity.get("kind") == "student" for model in distilled)
-        teachers = [model.name for model in distilled if model.identity.get("kind") == "teacher"]
-        has_rival = has_student and any(name != self.default_base for name in teachers)
-        return None if has_rival else self.default_base
+        students = [model for model in distilled if model.identity.get("kind") == "student"]
+        teachers = [model for model in distilled if model.identity.get("kind") == "teacher"]
+        for student, teacher in product(students, teachers):
+            recorded = Abilities(student).teacher
+            may_be_its_teacher = not recorded or has_recorded_weights(teacher.name, teacher.identity, recorded)
+            if may_be_its_teacher and teacher.name != self.default_base:
+                return None
+        return self.default_base
+
+    def with_role(self, generation: Generation) -> Generation:
+        """Return a model's generation with the facts that decide whether its old samples are reused."""
+        model, base = generation.model, self.certain_base
+        has_base = bool(base or self.base_file)
+        return replace(
+            generation, is_reference=model.name == base, has_base=has_base, has_user_code=has_user_code(model)
+        )
 
     @property
     def dis(self) -> str | None:

@@ -9,7 +9,7 @@ and returns its LazyModel. When the student's `load` is called later, the Memory
 
 import gc
 import io
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import nullcontext, redirect_stderr
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
@@ -66,6 +66,7 @@ class Memory:
                 sampling=getattr(model, "sampling", ""),
                 size=getattr(model, "size", (0, 0)),
                 network_calls=getattr(model, "network_calls", None),
+                distilled_from=getattr(model, "distilled_from", None),
                 one_at_a_time=takes_no_batches(model),
                 memory=self,
                 group=group,
@@ -96,10 +97,11 @@ class LazyModel:
     The other fields are copied from that model. The `name`, `domain` and `fps` may be changed here, and `load` passes
     them on to the real model.
 
-    sampling       how it is sampled, in words
-    size           the height and width of its samples, with 0 where they are not known
-    network_calls  the NFE of one sample; None if that is not known before it samples
-    one_at_a_time  whether it takes no batches
+    sampling        how it is sampled, in words
+    size            the height and width of its samples, with 0 where they are not known
+    network_calls   the NFE of one sample; None if that is not known before it samples
+    distilled_from  for a student, its record of its teacher
+    one_at_a_time   whether it takes no batches
     """
 
     name: str
@@ -111,6 +113,7 @@ class LazyModel:
     sampling: str
     size: tuple[int, int]
     network_calls: int | None
+    distilled_from: Mapping[str, Any] | None
     one_at_a_time: bool
     memory: Memory = field(repr=False)
     group: Group = field(repr=False)

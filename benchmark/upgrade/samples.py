@@ -1,6 +1,6 @@
 """Recognises the samples that earlier releases made, and the scores that they cached."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -8,6 +8,7 @@ from typing import Any
 from pdmd.errors import UserError
 from pdmd.io.prompt_files.prompt_set import Prompt
 from pdmd.media import read_video
+from pdmd.teachers.input_images import fitted
 from pdmd.teachers.interface import CONFIGURATION
 from pdmd.upgrade.identities import earlier_identities_of_model
 
@@ -60,6 +61,37 @@ def _new_identities_by_old(generation: Any, wanted: Wanted) -> dict[str, str]:
                 new_identities[generation.identity(prompt, seed, model_identity)] = new_identity
             new_identities[generation.identity(prompt, seed, without_configuration)] = new_identity
     return new_identities
+
+
+def without_first_sample(
+    samples: Collection[Sample], generation: Any, record: Mapping[str, Any] | None
+) -> list[Sample]:
+    """Return a function's `samples` with today's identities; [] if they have them already. Up to 0.19.0, an identity
+    covered the checksum of the function's first sample, which is in the folder's `record`."""
+    if not (record and generation.abilities.is_function):
+        return []
+    old_model = generation.model.identity | {"first_sample": record["model"].get("first_sample")}
+    prompts = {prompt.id: prompt for prompt in generation.prompts.prompts}
+    upgraded = []
+    for sample in samples:
+        # A command with --limit lacks some prompts. Without an input image, their id and text are all that counts.
+        prompt = prompts.get(sample.id) or Prompt(sample.id, sample.prompt, (), 0)
+        is_old = sample.identity == generation.identity(prompt, sample.seed, old_model)
+        upgraded.append(replace(sample, identity=generation.identity(prompt, sample.seed)) if is_old else sample)
+    return upgraded if upgraded != list(samples) else []
+
+
+def has_stretched_inputs(generation: Any, record: Mapping[str, Any]) -> bool:
+    """Return whether the samples with this `record` were made from input images that the model would now crop. Up to
+    0.19.0, the pipeline stretched them."""
+    if record.get("crops_images") or not generation.abilities.crops_images:
+        return False
+    for prompt in generation.prompts.prompts:
+        if prompt.first_frame and not prompt.first_frame.further:
+            image = read_video(prompt.first_frame.path).frames[0]
+            if fitted(image, generation.model.size) is not image:
+                return True
+    return False
 
 
 def is_incomplete_score(score: Mapping[str, Any]) -> bool:

@@ -37,6 +37,7 @@ def distill(
     on_step: Callable[[dict[str, float], int], object] | None = None,
     quiet: bool = False,
     trainer: type[Trainer] | str | None = None,
+    accept_edited_trainer: bool = False,
     **settings: Any,
 ) -> Student:
     """Distil a teacher into a student that needs few steps, and return the student.
@@ -46,8 +47,8 @@ def distill(
         student = pdmd.distill("pans", "phased", out="runs/pans-phased")
         pixels = student.generate(["a pan over dunes on a clear summer evening"], seeds=[0])
 
-    To resume a run, call the function again with the same `out`. A finished run returns its student at once, and a
-    larger `generator_steps` trains it for longer.
+    To resume a run, call the function again with the same `out`. A finished run returns its student if its inputs are
+    unchanged, and a larger `generator_steps` trains it for longer.
 
     Args:
         teacher: The model to distil. Give your PyTorch module as a `FlowModel`, or any name that `pdmd train --teacher`
@@ -59,6 +60,7 @@ def distill(
             function raises an exception, pdmd saves the run before it passes the exception on.
         quiet: Whether to print only warnings.
         trainer: Your subclass of `pdmd.trainer.Trainer`, or its name as "FILE.py:CLASS". Give it again to resume.
+        accept_edited_trainer: Whether to resume although the code of `trainer` has changed.
         **settings: Any settings of docs/settings.md, such as `generator_steps=300` or `device="cuda"`.
 
     Raises UserError for bad input. After Ctrl-C, it saves the run and raises `pdmd.errors.Interrupted`.
@@ -86,6 +88,7 @@ def distill(
         on_step=on_step,
         trainer=trainer,
         quiet=as_flag("quiet", quiet),
+        accepts_edited_trainer=as_flag("accept_edited_trainer", accept_edited_trainer),
     )
     # The caller may have changed torch's global modes, such as no_grad or autocast. The run gets the default modes, and
     # afterwards the caller gets back its modes, its progress bars and the state of the global random generators.

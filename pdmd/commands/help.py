@@ -244,7 +244,7 @@ def _description(parameter: Any) -> str:
     A help text may state the default itself, in brackets after two spaces: "The seed.  [0]" then becomes
     "The seed.  [default: 0]". Otherwise the parameter's own default is appended, if it is a number, a text or a path.
     """
-    text: str = parameter.help
+    text: str = parameter.help or ""  # with a newer click, an older typer loses the help of an argument
     if "  [" in text:
         return text.replace("  [", "  [default: ")
     has_default = isinstance(parameter.default, str | int | float | Path) and parameter.default != ""

@@ -13,24 +13,17 @@ Most imports are inside the functions, so that most bad input is refused before 
 """
 
 import sys
-from collections.abc import Mapping
 from contextlib import closing
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from pdmd.commands.training import preflight
 from pdmd.commands.training.progress import UsersCallback, progress_bar
 from pdmd.commands.training.report_to import announce_resumed_trackers, clients_on_rank_0
 from pdmd.commands.training.request import Job, warn_on_rank_0
-from pdmd.commands.training.same_teacher import (
-    check_same_teacher,
-    record_fingerprint,
-    record_moved_teacher,
-    teacher_of_run,
-)
+from pdmd.commands.training.same_inputs import check_finished, check_loaded, record_fingerprint, teacher_of_run
 from pdmd.errors import Interrupted, Stopped, visible
 from pdmd.io.files import check_new, check_place
-from pdmd.teachers import MODULE
 from pdmd.teachers.sources.lora_files import lora_file
 from pdmd.teachers.sources.model_files import has_student
 from pdmd.teachers.sources.model_source import ModelSource
@@ -74,6 +67,7 @@ def _begin(job: Job) -> tuple[Run, Task]:
 
     # 2. Load the teacher and the prompts. This comes first, so that bad input leaves no folder.
     job.log(f"loading {choice.config.teacher}")
+    from pdmd.config import stated_settings
     from pdmd.distributed import processes
     from pdmd.run import Run
 
@@ -83,7 +77,8 @@ def _begin(job: Job) -> tuple[Run, Task]:
 
     # 3. Make the run's folder, and train.
     folder = processes.broadcast(job.out or new_folder(choice.config))
-    run = Run.create(folder, task.config, job.own_trainer.record, choice.usual_ema)
+    stated = stated_settings(job.method, job.teacher_name, job.recipe, job.overrides, lambda _: choice.recipe.teacher)
+    run = Run.create(folder, task.config, job.own_trainer.record, choice.usual_ema, stated.settings)
     run.report_to = job.report_to
     _run_loop(job, run, task, clients, resume=False, origin=choice.recipe.name)
     return run, task
@@ -105,7 +100,7 @@ def _resume(job: Job) -> tuple[Run, Task | None]:
     with closing(Run.reopen(folder, changes.get("teacher", ""))) as run:
         # 1. Take the run's settings, with the user's changes.
         run.report_to = job.report_to
-        job.own_trainer.check_same_as_in(run, warn_on_rank_0)  # compares the user's subclass of Trainer, if any
+        job.own_trainer.check_same_as_in(run, job.accepts_edited_trainer)
         step = last_step(run.checkpoints)
         checkpointed = step > 0
         config = with_changes(folder, run.config, changes, recorded_usual_ema(folder, run.content))
@@ -113,7 +108,7 @@ def _resume(job: Job) -> tuple[Run, Task | None]:
         preflight.check_changes_are_used(folder, config, changes, is_finished)
         clients = clients_on_rank_0(job)
         if is_finished:
-            _confirm_finished(job, run, config, changes, checkpointed)
+            check_finished(job, run, config)
             job.log(f"{folder} is finished: its student is {run.student}")
             with reporting(run, config, clients):  # each tracker gets the updates that it lacks
                 if clients:
@@ -124,8 +119,7 @@ def _resume(job: Job) -> tuple[Run, Task | None]:
         announce_single_process(folder, processes.world_size())
         announce_resumed_trackers(job, run.config, config, step)
         task = _load(job, config, teacher_of_run(job, run, config), run, checkpointed)
-        if task.teacher.kind == MODULE:
-            check_same_teacher(run, task)  # the user's code may have changed, even if the weights have not
+        check_loaded(job, run, task.config, task.teacher, task.batches.sha256)
         if checkpointed and (warning := wrong_first_expert(run.content, run.config.plan(), task.teacher.bounds)):
             warn_on_rank_0(warning)
 
@@ -168,21 +162,6 @@ def _run_loop(job: Job, run: Run, task: Task, clients: dict[str, Client], resume
                 raise Interrupted(last_step(run.checkpoints)) from None
         if callback.errors:
             raise callback.errors[0]
-
-
-def _confirm_finished(job: Job, run: Run, config: Config, changes: Mapping[str, Any], checkpointed: bool) -> None:
-    """Check that a finished run is the run that the job means, and record its teacher's new place if it has moved.
-
-    The caller gets a finished run's student without any training, so a job that reuses `out` by mistake would get the
-    wrong student. That is a risk if the teacher is a module, or if the job names both another teacher and other
-    prompts. In these cases the teacher and the prompts are loaded, and compared with those that the run began with.
-    """
-    if job.module or ("teacher" in changes and "prompts" in changes):
-        task = _load(job, config, teacher_of_run(job, run, config), run, checkpointed)
-        check_same_teacher(run, task)
-    has_moved = "teacher" in changes or "teacher_lora" in changes
-    if has_moved and not job.module:
-        record_moved_teacher(job, run, config)
 
 
 def _load(

@@ -1,9 +1,10 @@
 """Names each value on a command line that another value overrides, as in `--limit 4 --limit 8`.
 
 The later value still counts, because scripts override an earlier option on purpose. An option that may be repeated,
-such as --lora, uses all of its values. But if those have the form NAME=VALUE, only one value counts for each name.
+such as --lora, uses all of its values. But if those have the form NAME=VALUE, only one value counts for each name,
+except that pdmd.config joins a repeated list, such as teacher_lora.
 
-Two bases, suites, or files of gates or prompts are refused instead, because the user may expect both to be judged.
+Two bases, suites, prompts or files of gates are refused instead, because the user may expect both to be used.
 """
 
 import os
@@ -17,12 +18,14 @@ from pdmd.errors import UserError, warn
 SET = "--set"
 #: The options of `pdmd train` that are short for a setting. --set overrides them, wherever it stands.
 SHORT_FOR_SETTINGS = ("--method", "--teacher", "--student", "--fake", "--device")
-#: The settings that take several values, separated by commas.
-JOINED_SETTINGS = ("teacher_lora", "sizes")
-#: The options that must not be given two values, each with what to do instead.
+#: The options and settings that must not be given two values, each with what to do instead.
 ONLY_ONCE = {
     "--gates": "merge the files",
     "--prompts": "merge the files",
+    "prompts": "merge the files",
+    "--prompt": "write them into a file for --prompts",
+    "teacher_lora_strength": "scale the files, since all get the same strength",
+    "start_from": "join LoRA files with a comma",
     "--base": "run a command for each base",
     "--suite": "run a command for each suite",
 }
@@ -60,17 +63,19 @@ def check_repeats(command: str, parameters: Sequence[Any], words: Sequence[str],
     for occurrence in _occurrences(parameters, words):
         is_shortcut = command == "train" and occurrence.option in SHORT_FOR_SETTINGS
         target = (SET, occurrence.option.removeprefix("--")) if is_shortcut else (occurrence.option, occurrence.key)
-        by_target.setdefault(target, []).append(occurrence)
+        if not (occurrence.option == SET and _is_joined(occurrence.key)):
+            by_target.setdefault(target, []).append(occurrence)
 
     for occurrences in by_target.values():
         # The last occurrence counts, except that --set always beats a shortcut such as --device.
         *earlier, used = sorted(occurrences, key=lambda occurrence: occurrence.option == SET)
         ignored = [other for other in earlier if not _is_same_value(other, used, used.option in numeric_options)]
         names = " and ".join(dict.fromkeys(occurrence.typed for occurrence in ignored))
-        if ignored and used.option in ONLY_ONCE:
-            raise UserError(f"{names} and {used.typed}: pdmd takes only one; drop one, or {ONLY_ONCE[used.option]}")
+        name = used.key if used.option == SET else used.option
+        if ignored and name in ONLY_ONCE:
+            raise UserError(f"{names} and {used.typed}: pdmd takes only one; drop one, or {ONLY_ONCE[name]}")
         if ignored and _is_reporting_process(parsed):
-            warn(f"pdmd ignores {names}, because {used.typed} is given too; {_remedy([*ignored, used])}")
+            warn(f"pdmd ignores {names}, because {used.typed} is given too; give only the one that you mean")
 
 
 def _is_reporting_process(parsed: Mapping[str, Any]) -> bool:
@@ -122,20 +127,13 @@ def _is_same_value(first: Occurrence, second: Occurrence, is_number: bool) -> bo
         return False
 
 
+def _is_joined(key: str) -> bool:
+    from pdmd.config import JOINED_SETTINGS  # slow to import
+
+    return key in JOINED_SETTINGS
+
+
 def _setting(key: str, text: str) -> Any:
     from pdmd.config import parse_override  # slow to import
 
     return parse_override(f"{key}={text}")[1]
-
-
-def _remedy(occurrences: Sequence[Occurrence]) -> str:
-    """Return what to type instead of these occurrences of one option or setting."""
-    last = occurrences[-1]
-    if last.option != SET or last.key not in JOINED_SETTINGS or not _setting(last.key, last.value):
-        return "give only the one that you mean"
-    items = []
-    for occurrence in occurrences:
-        value = _setting(last.key, occurrence.value)
-        items += value if isinstance(value, list) else [value]
-    joined = ",".join(dict.fromkeys(str(item) for item in items if item))
-    return f"to use them together, give {SET} {quote(f'{last.key}={joined}')}"

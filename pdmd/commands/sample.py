@@ -156,7 +156,8 @@ def sample(
     if prompts:
         from pdmd.benchmark.commands.sample_prompts import PromptJob, check_prompts, sample_prompts
 
-        job = PromptJob(prompts, out or Path("samples"), seed or (), frames, image or ())
+        stated = [*source.options, *(key for key, value in (("seed", seed), ("frames", frames)) if value)]
+        job = PromptJob(prompts, out or Path("samples"), seed or (), frames, image or (), stated)
         check_prompts(job, outline)
     elif outline:
         _checked_output_path(outline, prompt, image, frames, len(seeds), out)  # only for its errors

@@ -10,6 +10,7 @@ import contextlib
 import os
 import sys
 from collections.abc import Iterator, Mapping
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -140,6 +141,10 @@ def train(
             help="Train with your subclass of pdmd.trainer.Trainer (docs/extend.md). Give it again when you resume.",
         ),
     ] = None,
+    accept_edited_trainer: Annotated[
+        bool,
+        typer.Option("--accept-edited-trainer", help="Resume although the code of --trainer has changed."),
+    ] = False,
     report_to: Annotated[
         list[str] | None,
         typer.Option(
@@ -184,6 +189,7 @@ def train(
     overrides = [f"{key}={value}" for key, value in shortcuts.items() if value]
     overrides += set_ or []
     job = Job(method, teacher, recipe, overrides, out, resume, trainer=trainer, report_to=trackers)
+    job = replace(job, accepts_edited_trainer=accept_edited_trainer)
 
     # A cluster's scheduler may send a warning signal before it ends a job. That signal is treated like SIGTERM.
     with warnings_as_sigterm(), _process_group(out, dry_run):

@@ -67,6 +67,8 @@ ON_RESUME = (
     *("device", "dtype", "accumulate", "context", "checkpointing", "offload", "compile", "attention", "tune"),
     *("keep_attention", "checkpoint_every", "keep", "probe_every", "stop_if_stuck", "generator_steps"),
 )
+#: The lists that a repeated --set extends, as a repeated --lora does in sampling. An empty value clears the list.
+JOINED_SETTINGS = ("teacher_lora", "sizes", "size_shares")
 #: The defaults that `_adapted_to_run` and `_defaults_for` choose once, when a run begins.
 CHOSEN_AT_START = ("ema", "prompt_count", "student_experts", "lr_width")
 #: The settings that only a method with a critic uses. A warm start needs such a method too.
@@ -256,8 +258,21 @@ def _options(method: str | None, teacher: str | None, overrides: Overrides) -> d
     named = {key: value for key, value in (("method", method), ("teacher", teacher)) if value is not None}
     if isinstance(overrides, Mapping):
         return named | _checked_settings(overrides, "pdmd.distill")
-    parsed = dict(parse_override(text) for text in overrides)
+    parsed: dict[str, Any] = {}
+    for key, value in map(parse_override, overrides):
+        is_repeated_list = key in JOINED_SETTINGS and key in parsed and value not in ("", [])
+        parsed[key] = _joined(parsed[key], value) if is_repeated_list else value
     return named | _checked_settings(parsed, "--set")
+
+
+def _joined(first: Any, second: Any) -> Any:
+    """Return two values of a setting as one list. File names are a text with commas."""
+    if isinstance(first, str) and isinstance(second, str):
+        return f"{first},{second}" if first else second
+    items = []
+    for value in first, second:
+        items += value if isinstance(value, list) else [value]
+    return items
 
 
 def _checked_settings(settings: Mapping[str, Any], where: str) -> dict[str, Any]:
@@ -357,6 +372,10 @@ class Stated:
 
     options: dict[str, Any]
     recipe: dict[str, Any] | None = None
+
+    @property
+    def settings(self) -> dict[str, Any]:
+        return (self.recipe or {}) | self.options
 
 
 def stated_settings(

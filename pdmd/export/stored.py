@@ -22,7 +22,7 @@ from pdmd.teachers.runtime.lora import FineTune
 from pdmd.teachers.sources.model_files import recorded_overrides
 from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.spec import ModelSpec
-from pdmd.teachers.students.pipeline_students import check_base, read_lora, warn_of_other_configuration
+from pdmd.teachers.students.pipeline_students import check_base, check_configuration, read_lora
 
 #: What reading a damaged file raises.
 READ_ERRORS = (SafetensorError, KeyError, ValueError, TypeError, RuntimeError)
@@ -59,7 +59,7 @@ def base_of(source: ModelSource, download_weights: bool = True) -> PipelineTeach
     teacher = without_weights(ModelSpec.of(source.base, recorded_overrides(student)), download_weights)
     if download_weights:
         check_base(teacher, source.folder, student)
-        warn_of_other_configuration(teacher, source.folder, student)
+        check_configuration(teacher, source.folder, student)
     # Restore from the student's folder what was known about the base in training. This copy of the base may lack the
     # model card that states its licence, so the student's card is consulted too.
     teacher.card_folders.append(source.folder)

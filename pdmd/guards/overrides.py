@@ -4,7 +4,7 @@ unnoticed.
 A user changes the distillation method by overriding `loss`, `student_gradient`, `draw_batch` or `make_optimizer`. The
 Trainer never calls these directly, but through the function of the same name in this file. For example,
 `overrides.draw_batch(trainer, ...)` calls `trainer.draw_batch(...)`, and checks the batch that it returns. A result
-that would train wrongly, and code that would have no effect, raise UserError. A suspicion gets a warning.
+that would train wrongly, and code that would have no effect, raise UserError.
 
 pdmd's own code runs with autocast off. The user's methods run in the autocast of the code that called the trainer.
 
@@ -24,7 +24,7 @@ import torch
 from torch import Tensor, nn
 
 from pdmd.draw import Batch
-from pdmd.errors import UserError, print_message, warn
+from pdmd.errors import UserError, print_message
 from pdmd.errors.spelling import likely_meant
 from pdmd.guards.trainer_checks import HIGHEST_T, arguments_of, is_built_in, require, takes
 from pdmd.plan import WARM_START, Phase, Plan
@@ -62,9 +62,6 @@ class Overrides:
         self.loss_factor = 1.0
         #: The learning rates that the decay last gave the groups of the student's optimiser.
         self.decayed_rates: list[float] = []
-
-    def warn_once(self, text: str) -> None:
-        self.log_once(f"warning: {text}")
 
     def log_once(self, line: str) -> None:
         """Print a line once for each trainer, and only in the first process."""
@@ -113,7 +110,7 @@ def loss(trainer: Any) -> StudentLoss:
     function = trainer.loss if is_argument else _override(trainer, "loss")
     if function is None or function is dmd_loss:
         return dmd_loss
-    _warn_of_float16(trainer)
+    _check_no_float16(trainer)
     name = "the function loss=" if is_argument else f"{type(trainer).__name__}.loss"
     return partial(_checked_loss, trainer, function, name)
 
@@ -155,7 +152,7 @@ def training_modes(trainer: Any) -> Iterator[None]:
     state.callers_autocast = {device: torch.get_autocast_dtype(device) for device in enabled}
     keeps_autocast = not is_built_in(trainer.teacher)
     if keeps_autocast:
-        _warn_of_float16(trainer)
+        _check_no_float16(trainer)
     try:
         with torch.enable_grad(), _autocast(state.callers_autocast, enabled=keeps_autocast):
             yield
@@ -164,11 +161,11 @@ def training_modes(trainer: Any) -> Iterator[None]:
         torch.clear_autocast_cache()
 
 
-def _warn_of_float16(trainer: Any) -> None:
-    """Warn if the caller's autocast is float16. This matters only where the user's code runs under that autocast."""
+def _check_no_float16(trainer: Any) -> None:
+    """Refuse a caller's autocast to float16. This matters only where the user's code runs under that autocast."""
     state = trainer._pdmd_overrides
     if torch.float16 in state.callers_autocast.values():
-        state.warn_once(
+        state.refuse(
             "under float16 autocast the gradient of a large latent underflows, since pdmd does not scale the loss; "
             "use torch.autocast(device, torch.bfloat16), or no autocast"
         )
@@ -245,7 +242,7 @@ def _checked_loss(
             state.loss_factor = factor
         else:
             state.checked_phases.append(phase)
-            state.warn_once(f"what {name} adds to DMD's loss has no gradient, and no effect; {WHAT_HAS_A_GRADIENT}")
+            state.refuse(f"what {name} adds to DMD's loss has no gradient, and no effect; {WHAT_HAS_A_GRADIENT}")
 
     on_gradient(loss, x_s, compare_gradients)
     return loss
@@ -325,7 +322,7 @@ def check_overrides(subclass: type, base: type, plan: Plan) -> None:
     """Check that training by this plan would call each of the four methods that the subclass overrides in `base`.
 
     - If the plan has no critic (`has_fake`), an override of `loss` or `student_gradient` raises UserError.
-    - A method whose name looks like a misspelling of one of the four gets a warning.
+    - A method whose name looks like a misspelling of one of the four raises UserError.
     - A method with the right name but other arguments raises UserError.
     """
     public_names = [name for name in dir(subclass) if not (name.startswith("_") or hasattr(base, name))]
@@ -335,7 +332,10 @@ def check_overrides(subclass: type, base: type, plan: Plan) -> None:
         is_overridden = method is not original and (name != "loss" or defines_loss(subclass))
         if not is_overridden:
             for misspelt in likely_meant(name, public_names):
-                warn(f"pdmd does not call {subclass.__name__}.{misspelt}; did you mean {name}?")
+                raise UserError(
+                    f"pdmd does not call {subclass.__name__}.{misspelt}; rename it to {name}, or if it is your own "
+                    f"helper, to _{misspelt}"
+                )
             continue
         where = f"{subclass.__name__}.{name}"
         arguments = ["self", *arguments_of(original)]

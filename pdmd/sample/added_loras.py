@@ -21,7 +21,7 @@ from pathlib import Path
 
 from pdmd.errors import OptionError, UserError
 from pdmd.io.checksums import cached_sha256
-from pdmd.io.console.once import log_once_per_command, warn_once_per_command
+from pdmd.io.console.once import log_once_per_command
 from pdmd.plan import expert_at
 from pdmd.teachers.adapters.lora_routing import (
     as_sampling_options,
@@ -156,7 +156,7 @@ def is_meant(source: ModelSource) -> bool:
 def check_loras(source: ModelSource) -> None:
     """Raise UserError for a LoRA that the model has already, that distils it a second time, or that changes nothing.
 
-    If only the LoRA's name suggests a second distillation, this is a warning. Only the files on the disk are read.
+    Only the files on the disk are read.
     """
     if not source.loras or is_meant(source):
         return
@@ -170,11 +170,8 @@ def check_loras(source: ModelSource) -> None:
         if file and not is_file_of_expert(name) and changes_nothing(file, source.name):
             raise OptionError(f"{name} changes nothing, since its update is zero in every layer; {LEAVE_OUT}")
     for name in _second_distillations(source):
-        if is_file_of_expert(name):
-            raise OptionError(f"{name} is the LoRA of a student, but {source.name} is distilled already; {LEAVE_OUT}")
-        warn_once_per_command(
-            f"{name} seems to be a few-step LoRA, but {source.name} is distilled already; {LEAVE_OUT}"
-        )
+        what = "is the LoRA of a student" if is_file_of_expert(name) else "seems to be a few-step LoRA"
+        raise OptionError(f"{name} {what}, but {source.name} is distilled already; {LEAVE_OUT}")
 
 
 def _second_distillations(source: ModelSource) -> list[str]:

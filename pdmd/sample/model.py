@@ -7,9 +7,8 @@ import numpy as np
 import torch
 from torch import Tensor
 
-from pdmd.errors import UserError, warn
-from pdmd.teachers import References
-from pdmd.teachers.input_images import Images, each_image, shape_warning
+from pdmd.errors import UserError
+from pdmd.teachers.input_images import Images
 from pdmd.teachers.prompt_text import prompt_warnings
 
 OFFLOADED = "{name} does not fit on {device}, so its idle parts are offloaded, which takes time"
@@ -41,19 +40,6 @@ def check_finite(x: Tensor, name: str, seeds: Sequence[int]) -> None:
             f"{name} made a sample that is not finite (NaN or infinite), with seed {seeds[is_finite.index(False)]}: "
             "its weights are damaged, or its precision is too low"
         )
-
-
-def warn_of_shape(model: Any, references: References, size: tuple[int, int]) -> None:
-    """Warn, once for each model, if the image that comes with a prompt has another aspect ratio than the samples.
-
-    `size` is the height and width of the samples. A side of 0 is unknown, and then there is no warning.
-    """
-    if not model.first_frames or not all(size) or model.has_warned_of_shape:
-        return
-    height, width = np.shape(each_image(references)[0])[:2]  # it may be a PIL image
-    if warning := shape_warning({f"an image of {width} x {height}": width / height}, size):
-        model.has_warned_of_shape = True
-        warn(warning)
 
 
 def unread_text(model: Model, prompts: Sequence[tuple[str, str]]) -> list[str]:

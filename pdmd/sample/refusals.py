@@ -6,7 +6,7 @@ foreign/unused_options.py has the refusals that depend on a diffusers pipeline's
 from collections.abc import Mapping
 from typing import Any
 
-from pdmd.errors import OptionError, UserError, warn
+from pdmd.errors import OptionError, UserError
 from pdmd.teachers.interface import PIPELINE
 from pdmd.teachers.sources.download import check_own_files
 from pdmd.teachers.sources.lora_files import short_name
@@ -109,18 +109,15 @@ def check_unknown_student(spec: ModelSpec) -> None:
 
     if not source.loras or source.is_distilled or _states_spacing(source, requested):
         return
-    spacing = "--scheduler or --timesteps" if source.pipeline.predicts_noise else "--shift or --timesteps"
-    if loras:
-        _, scheduler = source.pipeline.files.parts.get("scheduler", ("", "NAME"))
-        raise OptionError(
-            f"{short_name(loras[0])} seems to be a few-step LoRA; give its {spacing}, or keep the teacher's timesteps "
-            f"with --scheduler {scheduler}"
-        )
     steps, guidance = requested.get("steps"), requested.get("guidance")
     is_unguided = guidance is not None and not uses_guidance(guidance)
-    if is_unguided and steps is not None and steps <= FEW_STEPS:
-        lora = short_name(source.loras[0])
-        warn(f"{lora} seems to be a few-step LoRA, but gets the teacher's timesteps; give the LoRA's {spacing}")
+    if loras or (is_unguided and steps is not None and steps <= FEW_STEPS):
+        spacing = "--scheduler or --timesteps" if source.pipeline.predicts_noise else "--shift or --timesteps"
+        _, scheduler = source.pipeline.files.parts.get("scheduler", ("", "NAME"))
+        raise OptionError(
+            f"{short_name((loras or source.loras)[0])} seems to be a few-step LoRA; give its {spacing}, or keep the "
+            f"teacher's timesteps with --scheduler {scheduler}"
+        )
 
 
 def _states_spacing(source: ModelSource, requested: SamplingSettings) -> bool:

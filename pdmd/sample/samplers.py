@@ -32,13 +32,14 @@ from pdmd.io.console.progress import Update
 from pdmd.io.modes import ordinary_modes, sampling_modes
 from pdmd.plan import expert_at
 from pdmd.regression import SHRINK, along_path, predict_and_correct
-from pdmd.sample.model import OFFLOADED, check_finite, warn_of_shape
+from pdmd.sample.model import OFFLOADED, check_finite
 from pdmd.sample.schedule import TRAINING_TIMESTEPS, Schedule, follows_shift
 from pdmd.sample.settings_in_words import in_brief, in_words
 from pdmd.sample.stopwatch import DECODER, DENOISING, TEXT_ENCODER, Stopwatch
 from pdmd.teachers import MODULE, PIPELINE, Compute, Cond, Teacher
 from pdmd.teachers.families.module import ModuleTeacher
 from pdmd.teachers.families.module_fingerprint import coarse_sha256, weights_sha256
+from pdmd.teachers.input_images import fitted
 from pdmd.teachers.interface import Guidance, Images, TokenLimit
 from pdmd.teachers.solvers import expert_flow, guided_flow, noise
 from pdmd.teachers.sources.built_in import BUILT_IN
@@ -60,7 +61,7 @@ class Sampler(ABC):
 
     progress: Update | None = None
     stopwatch: Stopwatch | None = None
-    has_warned_of_shape = False
+    crops_images = True
 
     def __init__(self, teacher: Teacher, name: str, settings: SamplingSettings) -> None:
         self.teacher = teacher
@@ -196,10 +197,10 @@ class Sampler(ABC):
     ) -> tuple[Tensor, Cond]:
         """Draw the noise, encode the prompts and run `flow`. Returns the finished latents and the encoded prompts."""
         x = noise(self.teacher, seeds, frames or self.teacher.frames)
+        if images is not None:
+            images = [fitted(references, self.size) for references in images]
         with during("encoding the prompts"), self._timing(TEXT_ENCODER, len(x)):
             cond = self.teacher.encode(self._with_suffix(prompts), images)
-        for references in () if images is None else images:
-            warn_of_shape(self, references, self.size)
         with during("sampling"), self._timing(DENOISING, len(x)):
             return self._offloading_if_needed(flow, x, cond.to(self.teacher.device)), cond
 

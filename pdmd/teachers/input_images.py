@@ -1,6 +1,6 @@
 """The images that come with prompts, such as a clip's first frame or the references of an edit."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from pdmd.errors import UserError
@@ -14,8 +14,6 @@ type References = np.ndarray | tuple[np.ndarray, ...]
 Images = Sequence[References] | None
 #: An image has the shape of the samples if their aspect ratios differ by at most this factor.
 SAME_SHAPE = 1.1
-#: The usual end of the warning about images of another shape.
-MAY_STRETCH = "crop such images, or the pipeline may stretch them"
 
 
 def each_image(references: References) -> tuple[np.ndarray, ...]:
@@ -36,18 +34,23 @@ def aspect_ratio(references: References) -> float:
     return float(width / height)
 
 
-def shape_warning(ratios: Mapping[str, float], size: tuple[int, int], outcome: str = MAY_STRETCH) -> str:
-    """Return a warning about the images whose shape differs from that of the samples; empty if there are none.
+def fitted(references: References, size: tuple[int, int]) -> References:
+    """Return a prompt's image cropped to the shape of the samples, since a pipeline would stretch it. `size` is their
+    height and width, with 0 if unknown. An image of about that shape stays as it is, and so do several references."""
+    import numpy as np
 
-    `ratios` has each image's aspect ratio, by the image's name. `size` is the height and width of the samples, and
-    `outcome` ends the warning.
-    """
+    images = each_image(references)
+    if len(images) > 1 or not all(size):
+        return references
+    image = np.asarray(images[0])  # it may be a PIL image
     height, width = size
-    misfits = [name for name, ratio in ratios.items() if not 1 / SAME_SHAPE <= ratio * height / width <= SAME_SHAPE]
-    if not misfits:
-        return ""
-    if len(ratios) > 1:
-        subject = f"{len(misfits):,} of {len(ratios):,} images, such as {misfits[0]}, have"
-    else:
-        subject = f"{misfits[0]} has"
-    return f"{subject} another shape than the samples, which are {width} wide and {height} high; {outcome}"
+    has_shape = 1 / SAME_SHAPE <= aspect_ratio(image) * height / width <= SAME_SHAPE
+    return references if has_shape else centre_crop(image, size)
+
+
+def centre_crop(image: np.ndarray, size: tuple[int, int]) -> np.ndarray:
+    """Return the largest part of an image that has the aspect ratio of this height and width. It is not resized."""
+    scale = min(image.shape[0] / size[0], image.shape[1] / size[1])
+    height, width = max(1, round(scale * size[0])), max(1, round(scale * size[1]))
+    top, left = (image.shape[0] - height) // 2, (image.shape[1] - width) // 2
+    return image[top : top + height, left : left + width]

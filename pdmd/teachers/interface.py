@@ -129,8 +129,9 @@ class Teacher(protocol.Teacher, Protocol):
         """Check that the teacher computes what its original pipeline computes. Raises UserError if they differ."""
         return
 
-    def differences(self) -> list[str]:
-        """Return a warning for each way in which the teacher's samples differ greatly from its pipeline's."""
+    def differences(self, is_strict: bool = False) -> list[str]:
+        """Return a warning for each way in which the teacher's samples may differ greatly from those that its makers
+        get. With `is_strict`, as for all but a stored run, a difference that pdmd has shown raises UserError."""
         return []
 
     @property

@@ -79,7 +79,7 @@ def train(run: Run, task: Task, resume: bool, report: Reporter) -> Path:
         # Record the teacher and the prompts of a new run. A resumed run is compared with that record instead. It is
         # refused if they have changed, and told of other changes, such as new versions of libraries.
         if processes.rank() == 0:
-            for line in run.note_or_compare(task.teacher, task.batches.sha256):
+            for line in run.note_or_compare(task.teacher, task.batches.sha256, task.start_sha256):
                 report.log(line)
             if line := corrected_since(run.content):
                 report.log(line)

@@ -9,18 +9,26 @@ The critic starts again from the teacher in each stage of training. In the setti
 
 import math
 from contextlib import nullcontext
+from pathlib import Path
 
 from torch import Tensor, nn
 
 from pdmd.config import Config
 from pdmd.distributed import sharding
 from pdmd.draw import Stream, random_stream
-from pdmd.teachers import Lora, Teacher, expert_at
+from pdmd.io.checksums import cached_sha256, json_sha256
+from pdmd.io.network.hub import in_cache
+from pdmd.teachers import EMBEDDED, Lora, Teacher, expert_at
 from pdmd.teachers.load import start_student
+from pdmd.teachers.sources.find import find_model, read_alias
+from pdmd.teachers.sources.lora_files import lora_paths
 from pdmd.teachers.sources.model_source import ModelSource
+from pdmd.teachers.sources.run_layout import model_folder, names_checkpoint, newest_checkpoint
 
 #: A network's parameters by name.
 StateDict = dict[str, Tensor]
+#: The endings of the files that hold the tensors of a model or of a checkpoint.
+WEIGHT_FILES = (".safetensors", ".bin", ".pt")
 
 
 def first_experts(teacher: Teacher, config: Config) -> list[nn.Module]:
@@ -97,6 +105,23 @@ def start_weights(teacher: Teacher, config: Config, source: ModelSource | None =
     for net in experts:
         weights.append({name: parameter.detach().cpu() for name, parameter in net.named_parameters()})
     return weights
+
+
+def start_sha256(name: str) -> str:
+    """Return a checksum of the weights that the setting `start_from` names; empty if these are gone. A model on the hub
+    is known by its name."""
+    if name.endswith(".safetensors"):
+        paths = [Path(file) for file in lora_paths(name)]
+    elif not Path(name).exists():
+        return name if name in EMBEDDED or in_cache(name) else ""
+    elif names_checkpoint(name):
+        paths = [newest_checkpoint(Path(name))]
+    else:
+        paths = [find_model(name).folder if read_alias(name) else model_folder(Path(name))]
+    files = []
+    for path in paths:
+        files += [file for file in sorted(path.rglob("*")) if file.suffix in WEIGHT_FILES] if path.is_dir() else [path]
+    return json_sha256([cached_sha256(file) for file in files]) if all(map(Path.is_file, files)) else ""
 
 
 def learning_rate_of(net: nn.Module, lr: float, width: int) -> float:

@@ -42,6 +42,7 @@ class Task:
     batches        the encoded prompts, and the samples that each step starts from
     start          each expert's initial weights from `start_from`; emptied once the experts have taken them
     source         where the teacher was loaded from
+    start_sha256   the checksum of the files of `start`; empty if the run does not load them
     changes        the settings that changed during the run, which the student records
     trainer        Trainer, or the user's subclass of it
     autocast       the caller's autocast state, in which the updates of that subclass run
@@ -52,6 +53,7 @@ class Task:
     batches: Batches
     start: list[StateDict] = field(default_factory=list)
     source: ModelSource | None = None
+    start_sha256: str = ""
     changes: Sequence[SettingChange] = ()
     trainer: type[Trainer] = Trainer
     autocast: Mapping[str, str] = field(default_factory=dict)

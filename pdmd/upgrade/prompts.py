@@ -29,6 +29,8 @@ from pdmd.io.prompt_files.prompt_file import (
 )
 from pdmd.io.prompt_files.prompt_table import Row
 
+#: Whether a run crops images of another shape. Up to 0.19.0 it did not, and such a run continues as it began.
+CROPPINGS = True, False
 #: What 0.2.0 left out as options after a prompt. It also matches parts of some sentences.
 OPTIONS_OF_0_2 = re.compile(
     r"(?:^|\s+)(?:(?:--|—)[a-z]+[\s=]+[\d.]|--[a-z]+(?=\s*$|\s+--[a-z])|--(?:n|no|neg|i|ei|ci|cn|ctr|style|[cs]ref)\s).*",

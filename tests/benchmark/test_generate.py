@@ -93,8 +93,9 @@ def test_other_prompts_with_the_same_ids_destroy_no_sample(prompts, renderer, tm
     assert len(renderer.asked) == 2 * 8
 
 
-@pytest.mark.parametrize(("change", "calls"), [({}, 32 + 8), ({"colour": "red"}, 8 + 56)])
+@pytest.mark.parametrize(("change", "calls"), [({}, 32 + 8), ({"colour": "red"}, 8 + 2 * 8 + 56)])
 def test_a_users_module_resumes_after_a_check_of_a_few_whole_batches(change, calls, make_renderer, tmp_path) -> None:
+    """The first batch states its colours, so it is the same. The next is made twice, to rule out noise."""
     prompts = load_prompts(SUITE, "sprites", limit=56)
     interrupted, resumed = make_renderer(frames=2), make_renderer(frames=2, **change)
     interrupted.fail_after = 48

@@ -8,6 +8,7 @@ import typer
 
 from pdmd.cli import app
 from pdmd.commands.help import GroupedCommand
+from pdmd.config import stated_settings
 from pdmd.teachers.sources.model_files import read_overrides
 
 COMMANDS = typer.main.get_command(app).commands
@@ -33,7 +34,7 @@ def warnings_of(capsys):
         ("train --method=dmd --set=method=sgts", "--method dmd", "--set method=sgts"),
         ("train --out 1 --out 01", "--out 1", "--out 01"),
         ("train --processes 2 --dry-run --recipe a --recipe b", "--recipe a", "--recipe b"),
-        ("sample m --prompt 'a fox' --prompt --steps", "--prompt 'a fox'", "--prompt --steps"),
+        ("sample m --out 'a fox' --out --steps", "--out 'a fox'", "--out --steps"),
         ("sample m --steps x --steps 2 --steps 4", "--steps x and --steps 2", "--steps 4"),
         ("bench --limit 4 --limit 8", "--limit 4", "--limit 8"),
         ("compare a b --weights raft=a --weights dinov2=b --weights raft=c", "--weights raft=a", "--weights raft=c"),
@@ -60,11 +61,15 @@ def test_the_same_value_and_values_that_are_all_used_need_no_word(warnings_of, l
     assert warnings_of(line) == []
 
 
-def test_a_setting_with_several_values_gets_the_option_to_paste(warnings_of) -> None:
-    (warning,) = warnings_of("train --set 'teacher_lora=my a.safetensors' --set teacher_lora=b.safetensors")
-    assert warning.endswith("--set 'teacher_lora=my a.safetensors,b.safetensors'")
-    (warning,) = warnings_of("train --set sizes=480x832 --set 'sizes=[\"832x480\"]'")
-    assert warning.endswith("--set sizes=480x832,832x480")
+def test_a_repeated_list_is_joined(warnings_of) -> None:
+    loras = ["teacher_lora=my a.safetensors", "teacher_lora=b.safetensors"]
+    sizes = ["sizes=480x832", 'sizes=["832x480"]']
+    assert warnings_of(shlex.join(["train", *(f"--set={setting}" for setting in loras + sizes)])) == []
+    assert stated_settings(None, None, None, loras + sizes).options == {
+        "teacher_lora": "my a.safetensors,b.safetensors",
+        "sizes": ("480x832", "832x480"),
+    }
+    assert stated_settings(None, None, None, [*sizes, "sizes=None"]).options == {"sizes": ()}
 
 
 def test_one_of_several_processes_warns(warnings_of, monkeypatch) -> None:

@@ -10,6 +10,7 @@ from pdmd.commands.training.dropped_settings import warn_of_dropped_settings
 from pdmd.commands.training.request import Job
 from pdmd.commands.training.resume_notes import announce_changes, announce_single_process
 from pdmd.config import make_config
+from pdmd.errors import UserError
 from pdmd.io.checksums import SUMS
 from pdmd.io.records import differences
 from pdmd.run import Run
@@ -42,9 +43,13 @@ def started_from(tmp_path, monkeypatch, capfd):
             Run.create(Path("old"), old).close()
             Path("old/checkpoints/step-000050").mkdir(parents=True)
         job = Job(None, WAN, None, [f"start_from={start}", *new], None, resume=False)
-        warn_of_dropped_settings(job, job.choose(find_planned))
-        printed = capfd.readouterr().err
-        return printed, shlex.split(printed.partition("to keep them, add")[2])[1::2]
+        try:
+            warn_of_dropped_settings(job, job.choose(find_planned))
+            printed = capfd.readouterr().err
+        except UserError as error:
+            printed = f"pdmd: {error}"
+        options = printed.partition("to keep them, add")[2].partition(", or else")[0]
+        return printed, shlex.split(options)[1::2]
 
     return warning
 
@@ -54,6 +59,7 @@ def test_the_options_to_paste_bring_back_what_start_from_drops(started_from, sta
     chosen = "prompts=my prompts.txt", "frames=9", "lr=3e-4", "sizes=['64x64']", "negative_prompt='it is \"5\"'"
     old = make_config("sgts", WAN, None, [*chosen, "student=full", "checkpointing=false"])
     printed, settings = started_from(old, start=start)
+    assert printed.startswith("pdmd: ")
     assert "frames was 9 and is now unset" in printed
     assert "width" not in printed  # pdmd has set it, because of `lr`
     assert make_config(None, WAN, None, settings) == old
@@ -63,6 +69,10 @@ def test_the_options_to_paste_bring_back_what_start_from_drops(started_from, sta
 def test_a_rate_that_was_changed_on_resuming_is_pasted_with_its_scaling(started_from):
     old = replace(make_config(None, WAN), lr=5e-5)
     assert make_config(None, WAN, None, started_from(old)[1]) == old
+
+
+def test_start_from_takes_other_prompts_that_are_stated(started_from):
+    assert started_from(make_config(None, WAN, None, ["prompts=my prompts.txt"]), ["prompts=None"]) == ("", [])
 
 
 def test_start_from_is_silent_on_defaults_new_choices_and_what_the_method_lacks(started_from):

@@ -3,8 +3,8 @@
 import copy
 import gc
 import pickle
-import re
 import weakref
+from contextlib import nullcontext
 from dataclasses import replace
 
 import pytest
@@ -69,15 +69,15 @@ TERMS = {
 
 @pytest.mark.parametrize("scale", [1.0, 0.3])
 @pytest.mark.parametrize("case", TERMS)
-def test_a_term_without_a_gradient_gets_one_warning(capsys, case, scale):
+def test_a_term_without_a_gradient_is_refused(case, scale):
     method, term, is_dead = TERMS[case]
 
     class Mine(Trainer):
         def loss(self, phase, batch, x_s, sample, gradient):
             return scale * super().loss(phase, batch, x_s, sample, gradient) + term(self, phase, x_s, sample)
 
-    trained(Mine, METHODS[method](shift=1.0), accumulate=2)
-    assert len(re.findall(r"Mine.loss .* no gradient.* x_s carries", capsys.readouterr().err)) == is_dead
+    with pytest.raises(UserError, match=r"Mine.loss .* no gradient.* x_s carries") if is_dead else nullcontext():
+        trained(Mine, METHODS[method](shift=1.0), accumulate=2)
 
 
 def test_a_loss_that_reaches_only_another_network_is_refused():
@@ -125,13 +125,13 @@ def test_a_loss_that_is_patched_onto_the_trainer_is_used(monkeypatch):
     assert weights(trained().experts) != plain
 
 
-def test_float16_gets_a_warning_only_if_the_users_code_computes_in_it(capsys):
+def test_float16_is_refused_only_if_the_users_code_computes_in_it():
     with torch.autocast("cpu", torch.float16):
         trained()
-        assert not capsys.readouterr().err
-        finish(Trainer(Gaussians(), sgts(), updates=2))
-        trained(class_in_the_manual("Rewarded"))
-    assert capsys.readouterr().err.count("float16 autocast") == 2
+        with pytest.raises(UserError, match="float16 autocast"):
+            finish(Trainer(Gaussians(), sgts(), updates=2))
+        with pytest.raises(UserError, match="float16 autocast"):
+            trained(class_in_the_manual("Rewarded"))
 
 
 def test_a_method_that_is_set_on_the_object_is_called_and_checked():

@@ -255,10 +255,10 @@ def test_a_method_keeps_its_t_shift_unless_that_is_set(monkeypatch):
     assert make_config("shifted", "mixture", None, ["t_shift=1"]).plan().t_shift == 1
 
 
-def test_a_misspelt_override_gets_a_warning(capsys) -> None:
+def test_a_misspelt_override_is_refused() -> None:
     class British(Trainer):
         def make_optimiser(self, role, net, lr):
             raise AssertionError
 
-    British(load_teacher("mixture"), phased(shift=1.0))
-    assert "British.make_optimiser" in capsys.readouterr().err
+    with pytest.raises(UserError, match=r"British\.make_optimiser; rename it to make_optimizer"):
+        British(load_teacher("mixture"), phased(shift=1.0))

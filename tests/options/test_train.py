@@ -193,6 +193,18 @@ def test_trainer(cli, updates) -> None:
     assert {update.learning_rate for update in updates} == {0.0123}
 
 
+def test_accept_edited_trainer(cli, updates) -> None:
+    Path("mine.py").write_text(TRAINER)
+    job = *MIXTURE, "--set=lr_decay=false", "--trainer=mine.py:Mine", "--resume", "--out=run"
+    assert cli(*job, TWO_UPDATES) == 0
+    Path("mine.py").write_text(TRAINER.replace("0.0123", "0.01234"))
+    assert cli(*job, "--set=generator_steps=3") == 2
+    assert len(updates) == 2
+    assert cli(*job, "--set=generator_steps=3", "--accept-edited-trainer") == 0
+    assert len(updates) == 3
+    assert cli(*job, "--set=generator_steps=3") == 0, "the run has recorded the edited code"
+
+
 def test_report_to(cli, tmp_path, monkeypatch) -> None:
     """The store is a folder of the test, whatever server the user has."""
     for name in "MLFLOW_RUN_ID", "MLFLOW_EXPERIMENT_ID", "MLFLOW_EXPERIMENT_NAME":

@@ -4,6 +4,7 @@ import json
 import re
 import shutil
 import textwrap
+from contextlib import nullcontext
 from pathlib import Path
 
 import pytest
@@ -179,8 +180,9 @@ def test_a_student_as_a_base_says_that_its_experts_take_turns(students, tmp_path
         ("ink_v2_step500", False),
     ],
 )
-def test_a_few_step_lora_on_a_student_is_warned_of(students, tiny, lines_about, lora, is_few_step) -> None:
-    assert any("distilled already" in x for x in lines_about(students["wan2.1"], lora)) == is_few_step
+def test_a_few_step_lora_on_a_student_is_refused(students, tiny, lines_about, lora, is_few_step) -> None:
+    with pytest.raises(UserError, match="distilled already") if is_few_step else nullcontext():
+        lines_about(students["wan2.1"], lora)
     assert lines_about(students["wan2.1"], lora, lora_strength=1) == []
     assert lines_about(tiny("wan2.1"), lora, steps=4, guidance=1, shift=5) == []
 
@@ -198,6 +200,11 @@ def test_an_unknown_few_step_lora_needs_its_settings(tiny, lines_about, lora, op
     with pytest.raises(UserError, match=refusal):
         lines_about(tiny("wan2.1"), lora, **options)
     assert lines_about(tiny("wan2.1"), lora, steps=4, guidance=1, scheduler="UniPCMultistepScheduler") == []
+
+
+def test_a_lora_in_few_steps_without_guidance_needs_its_timesteps_whatever_its_name(tiny, lines_about) -> None:
+    with pytest.raises(UserError, match="--shift or --timesteps"):
+        lines_about(tiny("wan2.1"), "pytorch_lora_weights", steps=4, guidance=1)
 
 
 def test_a_lora_that_would_count_twice_or_not_at_all_needs_a_strength(students, tiny, tmp_path) -> None:
@@ -222,14 +229,13 @@ def test_a_lora_that_would_count_twice_or_not_at_all_needs_a_strength(students, 
         assert resolve(source.with_options(lora_strength=1)).loras[-1] == files[-1]
 
 
-def test_other_distilled_models_warn_too_but_not_of_their_own_name(tiny, tmp_path, lines_about) -> None:
+def test_other_distilled_models_refuse_too_but_not_their_own_name(tiny, tmp_path, lines_about) -> None:
     turbo = shutil.copytree(tiny("wan2.1"), tmp_path / "wan-turbo")
     own_lora = write_style(tiny("wan2.1"), tmp_path / "causvid.safetensors")
     with_lora = write_settings(tmp_path / "fast", base=str(tiny("wan2.1")), lora=own_lora)
     for model, lora, count in (turbo, "lightx2v", 1), (turbo, "ink_wan_turbo", 0), (with_lora, "lightx2v", 1):
-        assert (
-            sum("distilled already" in line for line in lines_about(model, lora, steps=4, guidance=1, shift=5)) == count
-        )
+        with pytest.raises(UserError, match="distilled already") if count else nullcontext():
+            lines_about(model, lora, steps=4, guidance=1, shift=5)
 
 
 @pytest.mark.integration

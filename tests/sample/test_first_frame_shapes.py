@@ -1,4 +1,4 @@
-"""A first frame is never stretched without a word, and a model that takes none says what to do."""
+"""A first frame is never stretched, and a model that takes none says what to do."""
 
 from pathlib import Path
 
@@ -12,10 +12,12 @@ from pdmd.sample import load_model
 from pdmd.teachers import load_teacher
 from pdmd.train.data.prompt_images import check_columns_are_used
 from tests.support import tiny_pipelines
+from tests.support.edited_models import change_json
+from tests.support.fingerprints import picture
 from tests.support.foreign_models import write_settings
 
-WIDE, UPRIGHT = np.zeros((40, 80, 3), np.uint8), np.zeros((80, 45, 3), np.uint8)
-OTHER_SHAPE = "another shape than the samples, which are 64 wide and 32 high"
+WIDE, UPRIGHT = np.zeros((40, 80, 3), np.uint8), picture(0, 96, 64)
+MIDDLE = UPRIGHT[32:64]
 
 
 @pytest.fixture(scope="module")
@@ -25,37 +27,31 @@ def wan(tmp_path_factory) -> Path:
 
 
 @pytest.mark.parametrize("scheduler", [None, "euler"])
-def test_a_model_warns_once_of_an_image_of_another_shape(wan, scheduler, capfd) -> None:
-    """`pdmd sample` and Python share this warning, with the pipeline's call and with pdmd's own steps."""
+@pytest.mark.parametrize("as_image", [np.asarray, Image.fromarray])
+def test_an_image_of_another_shape_is_cropped(wan, scheduler, as_image) -> None:
+    """`pdmd sample` and Python share this, with the pipeline's call and with pdmd's own steps."""
     model = load_model(str(wan), scheduler=scheduler)
-    model.generate(["a"], [0], images=[WIDE])
-    assert OTHER_SHAPE not in capfd.readouterr().err
-    model.generate(["a", "b"], [0, 1], images=[UPRIGHT, UPRIGHT])
-    assert capfd.readouterr().err.count(f"an image of 45 x 80 has {OTHER_SHAPE}") == 1
+    cropped = model.generate(["a"], [0], images=[MIDDLE])
+    np.testing.assert_array_equal(model.generate(["a"], [0], images=[as_image(UPRIGHT)]), cropped)
 
 
-def test_a_pil_image_is_checked_too(wan, capfd) -> None:
-    load_model(str(wan), scheduler="euler").generate(["a"], [0], images=[Image.fromarray(UPRIGHT)])
-    assert OTHER_SHAPE in capfd.readouterr().err
-
-
-def test_a_size_that_only_the_sample_shows_is_checked_afterwards(wan, capfd) -> None:
+def test_a_size_that_only_the_sample_shows_is_followed_afterwards(wan) -> None:
     """Most pipelines choose their size in the call."""
     model = load_model(str(wan))
+    cropped = model.generate(["a"], [0], images=[MIDDLE])
     model.size = 0, 0
-    model.generate(["a"], [0], images=[UPRIGHT])
-    assert OTHER_SHAPE in capfd.readouterr().err
+    np.testing.assert_array_equal(model.generate(["a"], [0], images=[UPRIGHT]), cropped)
 
 
 @pytest.mark.integration
-def test_the_bench_counts_such_images_and_names_one(wan, tmp_path, cli, capfd) -> None:
-    write_png(tmp_path / "wide.png", WIDE)
-    write_png(tmp_path / "upright.png", UPRIGHT)
-    (tmp_path / "list.csv").write_text("prompt,image\na red circle,wide.png\na blue circle,upright.png\n")
-    assert cli("bench", "--suite=motion-i2v", "--model", wan, "--prompts=list.csv", "--quiet") == 0
-    (warning,) = [line for line in capfd.readouterr().err.splitlines() if OTHER_SHAPE in line]
-    assert "1 of 2 images" in warning
-    assert "upright.png" in warning
+@pytest.mark.parametrize(("image", "is_made_again"), [(UPRIGHT, True), (WIDE, False)])
+def test_old_samples_are_made_again_if_their_images_were_stretched(image, is_made_again, wan, tmp_path, cli) -> None:
+    write_png(tmp_path / "first.png", image)
+    (tmp_path / "list.csv").write_text("prompt,image\na red circle,first.png\n")
+    assert cli("sample", wan, "--prompts=list.csv") == 0
+    change_json(tmp_path / "samples/generation.json", crops_images=None)  # as 0.19.0 wrote it
+    assert cli("sample", wan, "--prompts=list.csv") == 0
+    assert (tmp_path / "samples/earlier/outdated").exists() == is_made_again
 
 
 @pytest.mark.integration

@@ -80,7 +80,6 @@ ROUTES = {
     f"wan --timesteps=1000,937.5,833.3,625 --scheduler={FLOW_EULER}": "",
     "wan --lora=Wan2.2-Lightning.safetensors": "",
     "wan --lora=my-turbo.safetensors --steps=4 --guidance=1 --shift=3": "",
-    "wan --lora=style.safetensors --steps=4 --guidance=1": "give the LoRA's --shift or --timesteps",
     "wan --lora=style.safetensors": "",
     "wan --lora=student/expert_1.safetensors": "",
     "student": "",
@@ -99,6 +98,7 @@ ROUTES = {
 REFUSED = {
     f"wan --lora=Wan2.2-Lightning.safetensors --scheduler={FLOW_EULER}": "the timesteps 1000 937.5 833.3 625, but",
     "wan --lora=my-turbo.safetensors --steps=4 --guidance=1": "give its --shift or --timesteps",
+    "wan --lora=style.safetensors --steps=4 --guidance=1": "give its --shift or --timesteps",
     "wan-call --shift=5 --steps=4": "from its pipeline's own loop",
     "sd --guidance=0.5": "guidance 0.5, which has no effect",
     "klein --steps=4 --guidance=4": "guidance has no effect",

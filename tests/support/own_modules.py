@@ -39,8 +39,11 @@ def labels_of(prompts: list[str]) -> Tensor:
 
 
 def images(net: nn.Module | None = None, **changes: object) -> pdmd.FlowModel:
-    options = {"prompts": CLASSES, "condition": labels_of, "guidance": 2.0, "steps": 4} | changes
-    return pdmd.FlowModel(seeded() if net is None else net, SHAPE, **options)
+    """A Net is untrained, so it has no convention, and may fit any by chance."""
+    net = seeded() if net is None else net
+    options = {"prompts": CLASSES, "condition": labels_of, "guidance": 2.0, "steps": 4}
+    options["check_convention"] = not isinstance(net, Net)
+    return pdmd.FlowModel(net, SHAPE, **options | changes)
 
 
 def clips() -> pdmd.FlowModel:
@@ -65,7 +68,7 @@ def with_scalar() -> pdmd.FlowModel:
 
 def points() -> pdmd.FlowModel:
     """Points in the plane, without a condition."""
-    return pdmd.FlowModel(seeded(size=2), (2,), steps=4)
+    return pdmd.FlowModel(seeded(size=2), (2,), steps=4, check_convention=False)
 
 
 def frechet_distance(a: Tensor, b: Tensor) -> float:

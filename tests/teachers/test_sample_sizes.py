@@ -13,7 +13,7 @@ from pdmd.sample import noise
 from pdmd.teachers.families import FAMILIES, wan_i2v
 from pdmd.teachers.families import pipeline as pipeline_family
 from pdmd.teachers.families.flux2_klein import Flux2Klein
-from pdmd.teachers.input_images import aspect_ratio, shape_warning
+from pdmd.teachers.input_images import fitted
 from pdmd.teachers.load import load_teacher
 from pdmd.teachers.sources.find import find_model
 from pdmd.teachers.sources.published import PUBLISHED, SHIFT_480P, SHIFT_720P, shift_for_size
@@ -160,8 +160,11 @@ def test_a_tall_first_frame_is_cropped_above_and_below():
     ("height", "width", "fits"), [(40, 60, True), (40, 65, True), (40, 55, True), (40, 67, False), (40, 54, False)]
 )
 def test_an_image_has_the_samples_shape_within_a_tenth(height, width, fits):
-    """Others are stretched, so they get a warning."""
-    assert bool(shape_warning({"cat.png": aspect_ratio(picture(0, height, width))}, (32, 48))) != fits
+    """Others would be stretched, so they are cropped."""
+    image = picture(0, height, width)
+    cropped = fitted(image, (32, 48))
+    assert (cropped is image) == fits
+    assert fits or cropped.shape[1] / cropped.shape[0] == pytest.approx(1.5, abs=0.02)
 
 
 def test_wans_shift_goes_by_the_area_and_not_by_one_side():

@@ -170,16 +170,16 @@ def with_other_configuration(teacher: Path, to: Path) -> Path:
     return to
 
 
-def test_the_right_weights_with_another_configuration_get_a_warning(expected, cli, capfd):
+def test_the_right_weights_with_another_configuration_are_refused(expected, cli, capfd):
     other = with_other_configuration(Path(TEACHER), Path("other"))
-    for teacher, should_warn in (TEACHER, False), (other, True):
-        for command in ("sample", RUN, "--prompt", PROMPT), ("export", RUN, f"out-{should_warn}"):
-            assert cli(*command, "--teacher", teacher) == 0
-        assert ("another configuration" in capfd.readouterr().err) == should_warn
+    for teacher, code in (TEACHER, 0), (other, 2):
+        for command in ("sample", RUN, "--prompt", PROMPT), ("export", RUN, f"out-{code}"):
+            assert cli(*command, "--teacher", teacher) == code
+            assert ("another configuration" in capfd.readouterr().err) == bool(code)
 
 
 @pytest.mark.parametrize("family", ["sd2", "flux1"])
-def test_a_moved_stock_pipeline_gets_no_false_warning(family, tmp_path, cli, capfd):
+def test_a_moved_stock_pipeline_is_not_taken_for_another(family, tmp_path, cli, capfd):
     """Such a teacher learns its size only from its pipeline."""
     stock_pipelines.save(stock_pipelines.BUILDERS[family], tmp_path / "stock")
     pdmd.distill(tmp_path / "stock", "trajectory", out=tmp_path / "run", quiet=True, **SHORT | {"generator_steps": 1})

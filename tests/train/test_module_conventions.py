@@ -1,4 +1,4 @@
-"""A module in any convention is the same teacher, by the manual's own lines, and a wrong convention gets a warning."""
+"""A module in any convention is the same teacher, by the manual's own lines, and a wrong convention is refused."""
 
 import json
 import re
@@ -14,6 +14,7 @@ from huggingface_hub import try_to_load_from_cache
 from torch import Tensor, nn
 
 import pdmd
+from pdmd.errors import UserError
 from pdmd.sample import load_model
 from pdmd.teachers.solvers import noise
 from tests.support.own_modules import CLASSES, SHAPE, Net, frechet_distance, images, labels_of, seeded
@@ -125,10 +126,12 @@ def test_a_variance_is_dropped_also_where_frames_come_before_channels():
     ],
 )
 @pytest.mark.parametrize("shift", [1, 5])
-def test_a_wrong_convention_gets_a_warning_with_the_likely_argument(network, arguments, advice, shift, capsys):
+def test_a_wrong_convention_is_refused_with_the_likely_argument(network, arguments, advice, shift, capsys):
     """Such a run ends well, and its samples can even be legible."""
-    load_model(images(Exact(network), shift=shift, **arguments))
-    assert f"its convention may be wrong; try {advice}" in capsys.readouterr().err
+    with pytest.raises(UserError, match=re.escape(f"its convention may be wrong; try {advice}")):
+        load_model(images(Exact(network), shift=shift, **arguments))
+    load_model(images(Exact(network), shift=shift, check_convention=False, **arguments))
+    assert capsys.readouterr().err == ""
 
 
 @pytest.mark.parametrize(("scale", "shift"), [(5, 5), (5, 3), (25, 25), (1, 20)])
@@ -177,7 +180,7 @@ def test_forward_gets_no_condition_if_there_is_none():
         conditions.append(cond)
         return net(x, t)
 
-    load_model(pdmd.FlowModel(seeded(), SHAPE, forward=forward)).generate([""], [0])
+    load_model(pdmd.FlowModel(seeded(), SHAPE, forward=forward, check_convention=False)).generate([""], [0])
     assert set(conditions) == {None}
 
 

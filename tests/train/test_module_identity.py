@@ -3,6 +3,7 @@
 import json
 import shutil
 import warnings
+from dataclasses import replace
 from pathlib import Path
 
 import numpy as np
@@ -83,12 +84,13 @@ def test_a_copy_that_cannot_learn_is_refused(make, message, tmp_path):
     assert all(parameter.grad is gradient and gradient.eq(1).all() for parameter, gradient in gradients.items())
 
 
-def test_a_copy_that_shares_some_layers_learns_and_resumes_with_a_warning(tmp_path, capsys):
-    teacher = calling_it_in_part()
+def test_a_copy_that_shares_some_layers_is_refused_unless_the_user_insists(tmp_path):
+    with pytest.raises(UserError, match=r"stages\.0\.0\.weight"):
+        distill(calling_it_in_part(), tmp_path, method="sgts")
+    teacher = replace(calling_it_in_part(), check_code=False)
     before = weights_sha256(teacher.net)
     distill(teacher, tmp_path, method="sgts")
     student = distill(teacher, tmp_path, generator_steps=3)
-    assert "stages.0.0.weight" in capsys.readouterr().err
     assert weights_sha256(teacher.net) == before != weights_sha256(student.experts[0])
 
 
@@ -124,7 +126,7 @@ def test_a_layer_that_computes_its_weight_is_trained(normalise, weight, tmp_path
     with warnings.catch_warnings(action="ignore"):
         net = nn.Sequential(normalise(nn.Linear(4, 4)))
     net(torch.ones(4))
-    student = distill(images(net, forward=lambda net, x, t, cond: net(x)), tmp_path)
+    student = distill(images(net, forward=lambda net, x, t, cond: net(x), check_convention=False), tmp_path)
     assert not torch.equal(getattr(student.experts[0][0], weight), getattr(net[0], weight))
 
 
@@ -158,7 +160,7 @@ MENDED = {
 
 
 @pytest.mark.parametrize("part", MENDED)
-def test_a_run_is_not_returned_or_extended_after_its_code_was_mended(part, run, capsys):
+def test_a_run_is_not_returned_or_extended_after_its_code_was_mended(part, run):
     """In a notebook, people mend the wrapper and run the cell again."""
     before = (run / "config.json").read_bytes()
     for generator_steps in 2, 3:
@@ -166,8 +168,8 @@ def test_a_run_is_not_returned_or_extended_after_its_code_was_mended(part, run, 
             distill(MENDED[part], run, generator_steps=generator_steps)
     assert (run / "config.json").read_bytes() == before
     for name in run, run / "checkpoints/step-000002":
-        pdmd.load_student(name, MENDED[part])
-        assert CHANGED in capsys.readouterr().err
+        with pytest.raises(UserError, match=CHANGED):
+            pdmd.load_student(name, MENDED[part])
     assert load_model(MENDED[part]).identity != load_model(images()).identity
 
 
@@ -183,20 +185,21 @@ def test_a_run_is_not_returned_after_its_betas_were_corrected(tmp_path):
         distill(with_betas(torch.linspace(0.00085**0.5, 0.012**0.5, 1000) ** 2), tmp_path / "run")
 
 
-def test_rounding_is_no_change_and_a_small_difference_gets_a_warning(run, capsys):
+def test_rounding_is_no_change_and_a_small_difference_is_refused(run):
     distill(scaled(1.001), run, generator_steps=3)
     distill(images(), run, generator_steps=4, dtype="bfloat16")
-    assert CHANGED not in capsys.readouterr().err
-    distill(scaled(1.1), run, generator_steps=4)
-    assert "differs by 9%); that may come from rounding" in capsys.readouterr().err
+    with pytest.raises(UserError, match=r"differs by 9%.*check_code=False"):
+        distill(scaled(1.1), run, generator_steps=4)
+    distill(replace(scaled(1.1), check_code=False), run, generator_steps=4)
 
 
-def test_a_module_with_random_numbers_of_its_own_resumes(tmp_path, capsys):
+def test_a_module_with_random_numbers_of_its_own_resumes_until_it_changes(tmp_path):
     teacher = images(forward=lambda net, x, t, cond: net(x, t, cond) + torch.randn_like(x))
     distill(teacher, tmp_path)
     torch.rand(1)
     distill(teacher, tmp_path, generator_steps=3)
-    assert "its own random numbers" in capsys.readouterr().err
+    with pytest.raises(UserError, match=CHANGED):
+        distill(images(forward=lambda net, x, t, cond: 100 + torch.randn_like(x) + net(x, t, cond)), tmp_path)
 
 
 def test_a_run_without_a_fingerprint_resumes_and_gets_one(run):

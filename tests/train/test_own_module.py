@@ -18,7 +18,7 @@ from safetensors.torch import load_file
 from torch import nn
 
 import pdmd
-from pdmd.commands.training import same_teacher
+from pdmd.commands.training import same_inputs
 from pdmd.commands.training.request import Job
 from pdmd.errors import Interrupted, UserError
 from pdmd.flow import euler
@@ -191,11 +191,11 @@ def test_a_built_in_module_records_its_domain_and_resumes_by_name(tmp_path, monk
     assert load_teacher(source).identity()["domain"] == load_teacher(source).domain == "sprites"
     assert load_teacher(source).differences() == []
     assert "domain" not in load_teacher(of_module(images())).identity()
-    monkeypatch.setattr(same_teacher, "find_teacher", lambda *_, **__: source)
+    monkeypatch.setattr(same_inputs, "find_teacher", lambda *_, **__: source)
     distill(images(), tmp_path)
     with closing(Run.reopen(tmp_path)) as run:
         run.begun_with["teacher"]["domain"] = "sprites"
-        assert same_teacher.teacher_of_run(Job(None, None, None, {}, tmp_path, True), run, run.config).module
+        assert same_inputs.teacher_of_run(Job(None, None, None, {}, tmp_path, True), run, run.config).module
 
 
 def test_a_student_needs_its_own_teacher(run):
@@ -337,7 +337,7 @@ def test_steps_that_were_meant_as_updates_are_refused(tmp_path):
 
 
 def test_a_module_without_conditions_trains_in_a_thread(tmp_path):
-    teacher, students = pdmd.FlowModel(seeded(), SHAPE, steps=4), []
+    teacher, students = pdmd.FlowModel(seeded(), SHAPE, steps=4, check_convention=False), []
     thread = threading.Thread(target=lambda: students.append(distill(teacher, tmp_path)))
     thread.start()
     thread.join()

@@ -142,8 +142,9 @@ def test_a_run_needs_its_class_again_and_its_student_does_not(cli, capsys):
     assert cli(*advised, "--set=generator_steps=5") == 0
     assert "has changed" not in capsys.readouterr().err
     file.write_text(file.read_text().replace("gradient - (", "gradient - 0.5 * ("))
-    assert cli(*advised, "--set=generator_steps=6") == 0
+    assert cli(*advised, "--set=generator_steps=6") == 2
     assert "has changed" in capsys.readouterr().err
+    assert cli(*advised, "--set=generator_steps=6", "--accept-edited-trainer") == 0
 
     file.unlink()
     assert weights(pdmd.load_student("run").experts) == weights(pdmd.load_student("run/checkpoints").experts)

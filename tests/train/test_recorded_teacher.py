@@ -10,7 +10,7 @@ import torch
 from safetensors.torch import save_file
 
 from pdmd.config import Config, make_config
-from pdmd.config.run_record.recorded_teacher import is_same_teacher
+from pdmd.config.run_record.recorded_teacher import teacher_difference
 from pdmd.config.run_record.run_config import read_config
 from pdmd.errors import UserError
 from pdmd.io.checksums import sha256
@@ -62,7 +62,7 @@ def test_loras_in_another_order_are_the_same_teacher(wan_folder, loras, capsys):
     del begun["path"]
     source = replace(find_model(str(wan_folder)), recorded_loras=RecordedLoras.of(begun))
     resumed = load_teacher(source, lora=loras[::-1], check_parity=False)
-    assert is_same_teacher({"teacher": begun}, [resumed.identity()])
+    assert not teacher_difference({"teacher": begun}, resumed)
     assert "warning" not in capsys.readouterr().err
 
 

@@ -1,7 +1,7 @@
-"""Warns if a new run takes its weights from an earlier run (`start_from`), but lacks settings that this run had.
+"""Objects if a new run takes its weights from an earlier run (`start_from`), but lacks settings that this run had.
 
 For example, runs/a was trained with `--set prompts=mine.txt`. A new run with only `--set start_from=runs/a` would train
-on the default prompts, so the warning says to add `--set prompts=mine.txt`.
+on the default prompts, so the error says to add `--set prompts=mine.txt`.
 
 A run stores all its settings, and not which of them its user has chosen. So the chosen settings are worked out: they
 are the fewest that give the run's settings again, together with the teacher's recipe of defaults. In the names of
@@ -41,6 +41,11 @@ NOT_COMPARED = (
     *("teacher", "start_from", "device", "context", "grid", "aspect_ratio"),
     *("generator_steps", "early_steps", "phase_steps", "warm_start", "warm_start_method", "warm_start_lr"),
 )
+#: Without one of these, the student would learn another model. The other settings only say how it learns.
+WHAT_IS_LEARNT = (
+    *("teacher_lora", "teacher_lora_strength", "prompts", "negative_prompt", "guidance", "guidance_2"),
+    *("sizes", "frames", "steps"),
+)
 #: No recipe has these paths, and the files may be gone by now.
 PATH_SETTINGS = ("teacher_lora", "prompts", "embeddings")
 #: These scale a LoRA's learning rate by the model's width. A learning rate that the user sets turns them off, unless
@@ -53,8 +58,8 @@ BARE_TEXT = re.compile(r"(?!(true|false|None|inf|nan)$)[A-Za-z/.~][\w/.,~-]*")
 
 
 def warn_of_dropped_settings(job: Job, choice: Choice) -> None:
-    """Name the settings that the user chose for the run of `start_from`, and has left out now. Weights that are not in
-    a run's folder come without settings, so they get no warning."""
+    """Name the settings that the user chose for the run of `start_from`, and has left out now. Raises UserError if
+    one of them says what the student learns. Weights that are not in a run's folder come without settings."""
     new = choice.config
     folder = _run_of(new.start_from)
     if folder is None:
@@ -79,10 +84,13 @@ def warn_of_dropped_settings(job: Job, choice: Choice) -> None:
     if to_restore.keys() & {"lr", "fake_lr"}:
         to_restore |= {key: chosen[key] for key in WIDTH_SETTINGS if key in left_out_keys}
     options = " ".join(_set_option(key, value) for key, value in to_restore.items())
-    warn_on_rank_0(
+    problem = (
         f"start_from takes the weights of {folder}, but not its settings: {', '.join(map(str, dropped))}; to keep "
         f"them, add {options}"
     )
+    if essential := [key for key in to_restore if key in WHAT_IS_LEARNT]:
+        raise UserError(f"{problem}, or else state {' and '.join(essential)} anew")
+    warn_on_rank_0(problem)
 
 
 def _run_of(start_from: str) -> Path | None:

@@ -98,7 +98,7 @@ def before_loading(job: Job, config: Config, source: ModelSource, is_new: bool, 
         if memory_warning := advice.check(size, config, resumed=not is_new):
             warn_on_rank_0(memory_warning)
     if not is_tiny:
-        advise_on_training_device(config, job.quiet, is_from_python=isinstance(job.overrides, Mapping))
+        advise_on_training_device(config, job.quiet, job.is_from_python)
     if is_new and size:
         _show_costs(job, config, source, size)
 

@@ -16,7 +16,7 @@ from pdmd.teachers.sources.find import find_model, find_module, find_planned
 from pdmd.teachers.sources.model_source import ModelSource
 
 if TYPE_CHECKING:
-    from pdmd.config import Choice, Overrides
+    from pdmd.config import Choice, Overrides, Stated
     from pdmd.train.trainers.own_trainer import OwnTrainer
 
 
@@ -33,6 +33,8 @@ class Job:
     trainer    a subclass of Trainer, or FILE.py:CLASS
     autocast   the caller's autocast dtype for each type of device; the updates of `trainer` run under it
     report_to  the experiment trackers that get the run's log
+
+    With `accepts_edited_trainer`, a run continues although the code of `trainer` has changed.
     """
 
     method: str | None
@@ -46,11 +48,16 @@ class Job:
     trainer: str | type | None = None
     autocast: Mapping[str, str] = field(default_factory=dict)
     report_to: tuple[str, ...] = ()
+    accepts_edited_trainer: bool = False
 
     @property
     def continues(self) -> bool:
         """Return whether the job continues an existing run. With `resume` but no run in `out`, it starts a new run."""
         return self.resume and self.out is not None and (self.out / "config.json").is_file()
+
+    @property
+    def is_from_python(self) -> bool:
+        return isinstance(self.overrides, Mapping)
 
     @property
     def teacher_name(self) -> str | None:
@@ -77,26 +84,37 @@ class Job:
 
         return choose(self.method, self.teacher_name, self.recipe, self.overrides, partial(self._find, find))
 
-    def changes(self) -> dict[str, Any]:
-        """Return the settings in which the job differs from the run that it continues. Raises UserError if one of these
-        settings may not change."""
+    @cached_property
+    def stated(self) -> Stated:
+        """Return the settings that the job gives for the run that it continues."""
         from pdmd.config import stated_settings
-        from pdmd.config.run_record.changed_settings import changed_settings
-        from pdmd.config.run_record.run_config import read_config, recorded_teacher, stored_method
+        from pdmd.config.run_record.run_config import stored_method
 
         assert self.out
-        folder = self.out
-
-        def find_as_recorded(name: str) -> ModelSource:
-            """Unlike `find_model`, this downloads nothing for a well-known model."""
-            _, content = read_config(folder, check_plan=False, teacher=name)
-            return find_planned(name, sha256=recorded_teacher(content).get("sha256"))
-
-        find = partial(self._find, find_as_recorded)
-        stated = stated_settings(
+        find = partial(self._find, self._find_as_recorded)
+        return stated_settings(
             self.method, self.teacher_name, self.recipe, self.overrides, find, stored_method(self.out)
         )
-        return changed_settings(self.out, stated)
+
+    def changes(self) -> dict[str, Any]:
+        """Return the settings in which the job differs from the run that it continues. Raises UserError if one of these
+        settings may not change, or if the job leaves out a setting that it needs to give the same student."""
+        from pdmd.config.run_record.changed_settings import changed_settings, check_none_left_out
+
+        assert self.out
+        changes = changed_settings(self.out, self.stated)
+        check_none_left_out(
+            self.out, self.stated, self.is_from_python, lambda: self.choose(self._find_as_recorded).config
+        )
+        return changes
+
+    def _find_as_recorded(self, name: str) -> ModelSource:
+        """Unlike `find_model`, this downloads nothing for a well-known model."""
+        from pdmd.config.run_record.run_config import read_config, recorded_teacher
+
+        assert self.out
+        _, content = read_config(self.out, check_plan=False, teacher=name)
+        return find_planned(name, sha256=recorded_teacher(content).get("sha256"))
 
     def _find(self, find: Callable[[str], ModelSource], name: str) -> ModelSource:
         """Return the job's module if it has this name. Resolve any other name with `find`."""

@@ -10,18 +10,29 @@ that, or whether the first command has only come again.
 rates and the numbers of critic updates, and `generator_steps` is the run's length in updates.
 """
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from pathlib import Path
 from shlex import quote
 from typing import Any
 
 from pdmd.config import ON_RESUME, RECORDED_CHANGES, Config, Stated, without_scaling
-from pdmd.config.run_record.run_config import read_config, recorded_changes, recorded_trainer, trains_module
+from pdmd.config.run_record.run_config import (
+    read_config,
+    recorded_changes,
+    recorded_stated,
+    recorded_trainer,
+    trains_module,
+)
 from pdmd.errors import UserError
 from pdmd.io.console.once import log_once_per_command
+from pdmd.io.records import differences
 from pdmd.io.user_code.function_name import FUNCTION_NAME
 from pdmd.teachers.sources.model_files import has_student
+from pdmd.teachers.sources.moved_files import EARLIER_PLACES
 from pdmd.teachers.sources.run_layout import STUDENT, names_checkpoint
+
+#: The settings that name files. A resumed run may get new paths for them, but only for the same content.
+FILE_SETTINGS = ("teacher_lora", "prompts", "start_from")
 
 
 def changed_settings(folder: Path, stated: Stated) -> dict[str, Any]:
@@ -32,7 +43,7 @@ def changed_settings(folder: Path, stated: Stated) -> dict[str, Any]:
 
     Raises UserError if the command changes a setting that a resumed run may not change.
     """
-    settings = (stated.recipe or {}) | stated.options
+    settings = stated.settings
     config, content = read_config(folder, check_plan=False, teacher=settings.get("teacher", ""))
     changes = {key: value for key, value in settings.items() if value != getattr(config, key)}
     if changes.get("dtype") == "auto":  # the run keeps the dtype that "auto" has chosen
@@ -64,6 +75,30 @@ def changed_settings(folder: Path, stated: Stated) -> dict[str, Any]:
     typed_anew = {key for key in stated.options.keys() - changed_before if settings[key] == getattr(config, key)}
     stated_widths = settings.keys() & {"lr_width", "fake_lr_width"}
     return changes | without_scaling({*changes, *typed_anew, *stated_widths}, vars(config))
+
+
+def check_none_left_out(folder: Path, stated: Stated, is_from_python: bool, as_new_run: Callable[[], Config]) -> None:
+    """Raise UserError if a whole command lacks a setting of the run's first command, and so asks for another student.
+
+    A whole command could begin a run, and repeats something that resuming does not need. For example, a job script has
+    `--resume --teacher wan --set teacher_lora=style.safetensors`, and the user deletes the LoRA from it. A plain
+    `--resume --out RUN` takes the run's settings. `as_new_run` returns the command's settings in an empty folder.
+    """
+    settings = stated.settings
+    config, content = read_config(folder, check_plan=False, teacher=settings.get("teacher", ""))
+    defining = {key for key in vars(config) if key not in ON_RESUME} | {*FILE_SETTINGS}
+    repeated = {key for key, value in settings.items() if value == getattr(config, key)}
+    must_name_teacher = is_from_python or trains_module(content) or EARLIER_PLACES in content
+    could_begin = stated.recipe is not None or settings.keys() & {"teacher", "method"}
+    if not (could_begin and repeated & (defining if must_name_teacher else {*defining, "teacher"})):
+        return
+    shaping = {*defining, *RECORDED_CHANGES, "generator_steps"}
+    left_out = [key for key in recorded_stated(folder, content) if key in shaping and key not in settings]
+    if left_out and (lost := differences(vars(config), vars(as_new_run()), left_out)):
+        raise UserError(
+            f"this command leaves out settings that {folder} began with: {', '.join(map(str, lost))}; give them again, "
+            "or choose another --out"
+        )
 
 
 def _check_may_change(folder: Path, config: Config, changes: Mapping[str, Any]) -> None:

@@ -1,7 +1,7 @@
 """Recognises the teacher that a run has recorded in its config.json, and remembers where that teacher has been.
 
 A run records its teacher's "identity": a dict with the checksums of its weights and LoRA files, and its settings. A
-resumed run must have the same teacher (`is_same_teacher`).
+resumed run must have the same teacher (`teacher_difference`).
 
 The teacher may move. A job may even name a copy that does not last, such as one on a node's scratch disk. So when a run
 records a new place, the old place goes into the list "earlier_places", newest first. An entry has the two settings
@@ -22,14 +22,15 @@ from pdmd.io.checksums import cached_sha256
 from pdmd.io.files import identity_without_path
 from pdmd.io.network import hub
 from pdmd.io.records import differences
-from pdmd.teachers import EMBEDDED, PIPELINE
+from pdmd.teachers import EMBEDDED, PIPELINE, Teacher
 from pdmd.teachers.sources.find import find_model
-from pdmd.teachers.sources.model_files import PIN
-from pdmd.teachers.sources.model_source import ModelSource
+from pdmd.teachers.sources.model_files import PIN, Settings
+from pdmd.teachers.sources.model_source import ModelSource, other_checksums_of
 from pdmd.teachers.sources.moved_files import EARLIER_PLACES
+from pdmd.teachers.sources.pipeline_folder import OTHER_FILES, changed_files
 from pdmd.teachers.sources.recorded_loras import RecordedLoras
 from pdmd.upgrade.defaults import stock_defaults
-from pdmd.upgrade.identities import recounted_guidance
+from pdmd.upgrade.identities import identities_of, recounted_guidance
 from pdmd.upgrade.runs import UNRECORDED
 
 
@@ -44,7 +45,29 @@ def teacher_as_begun(source: ModelSource, begun_with: Mapping[str, Any]) -> Mode
     return source.with_teacher_settings(defaults) if defaults else source
 
 
-def is_same_teacher(begun_with: Mapping[str, Any], identities: Iterable[Mapping[str, Any]]) -> bool:
+def teacher_record(teacher: Teacher) -> dict[str, Any]:
+    """Return what a run records of its teacher in "made_of". The identity has only some of a pipeline's settings, and
+    none of its vocabularies."""
+    settings = getattr(teacher, "settings", None)
+    return {
+        "teacher": identity_without_path(teacher.identity()),
+        "settings": settings.stated if isinstance(settings, Settings) else {},
+        OTHER_FILES: other_checksums_of(teacher),
+    }
+
+
+def teacher_difference(begun_with: Mapping[str, Any], teacher: Teacher) -> str:
+    """Return in words how a teacher differs from the one that a run began with; empty if it is the same."""
+    current, settings = teacher_record(teacher), begun_with.get("settings")
+    if isinstance(settings, dict) and (changes := differences(settings, current["settings"])):
+        return ", ".join(map(str, changes))
+    if not _is_same_teacher(begun_with, identities_of(teacher)):
+        return _identity_differences(begun_with.get("teacher"), teacher.identity())
+    files = changed_files(begun_with.get(OTHER_FILES), current[OTHER_FILES])
+    return f"its {files[0]} has changed" if files else ""
+
+
+def _is_same_teacher(begun_with: Mapping[str, Any], identities: Iterable[Mapping[str, Any]]) -> bool:
     """Return whether a run began with one of a teacher's `identities`. `begun_with` is "made_of" in config.json."""
     unrecorded = begun_with.get(UNRECORDED, ())
     for identity in identities:
@@ -54,7 +77,7 @@ def is_same_teacher(begun_with: Mapping[str, Any], identities: Iterable[Mapping[
     return False
 
 
-def teacher_differences(recorded: object, identity: Mapping[str, Any]) -> str:
+def _identity_differences(recorded: object, identity: Mapping[str, Any]) -> str:
     """Return in words the entries of a teacher's identity that have another value in the `recorded` identity."""
     changes = []
     if isinstance(recorded, dict):

@@ -10,6 +10,7 @@ anew.
     made_of     what the run began with: the checksums and settings of its teacher (its "identity"), and of its prompts
     changes     the learning rates and numbers of critic updates that the user has changed since
     trainer     the user's subclass of Trainer, if there is one
+    stated      the settings that the command which began the run has given
     usual_ema   the recipe's decay of the EMA, if the run began too short for it
 
 A teacher's "fine-tune" is the LoRA files that the setting `teacher_lora` merges into it.
@@ -169,11 +170,16 @@ def trains_module(content: Mapping[str, Any]) -> bool:
 
 @dataclasses.dataclass(frozen=True)
 class TrainerRecord:
-    """The user's subclass of Trainer: its `name`, the checksum of its code, and its `file` if the user named one."""
+    """The user's subclass of Trainer: its `name`, and its `file` if the user named one.
+
+    `sha256` covers the whole files of its methods, and `reached` only the code that the class uses. A run that has
+    recorded `reached` is compared by that.
+    """
 
     name: str
     sha256: str
     file: str = ""
+    reached: str = ""
 
     @property
     def option(self) -> str:
@@ -186,6 +192,14 @@ def recorded_trainer(folder: Path, content: Mapping[str, Any]) -> TrainerRecord 
     if "trainer" not in content:
         return None
     return read(TrainerRecord, content["trainer"], str(folder / "config.json"))
+
+
+def recorded_stated(folder: Path, content: Mapping[str, Any]) -> list[str]:
+    """Return the names of the settings that the run's first command gave. Raises UserError if they are damaged."""
+    names = content.get("stated", [])
+    if not isinstance(names, list):
+        raise UserError(f'{folder / "config.json"} is damaged; remove its key "stated"')
+    return list(map(str, names))
 
 
 def recorded_usual_ema(folder: Path, content: Mapping[str, Any]) -> float | None:

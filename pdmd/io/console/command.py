@@ -12,6 +12,7 @@ import atexit
 import errno
 import io
 import os
+import platform
 import signal
 import sys
 import threading
@@ -159,7 +160,9 @@ def _prepare_standard_streams() -> None:
 
 
 def _set_library_variables() -> None:
-    if sys.platform == "linux" and "PYTORCH_CUDA_ALLOC_CONF" not in os.environ:
+    # Under WSL, the first allocation with expandable segments fails (pytorch#192330).
+    is_native_linux = sys.platform == "linux" and "microsoft" not in platform.release().lower()
+    if is_native_linux and "PYTORCH_CUDA_ALLOC_CONF" not in os.environ:
         os.environ.setdefault("PYTORCH_ALLOC_CONF", "expandable_segments:True")  # offloading fragments the memory
     # From 5.25 on, transformers installs the package `kernels`, which runs code from the hub without asking.
     if not is_before("transformers", "5.25"):

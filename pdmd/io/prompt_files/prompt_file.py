@@ -55,6 +55,8 @@ ODD_SPACES = str.maketrans({"\u00a0": " ", "\u202f": " ", "\u2007": " ", "\u200b
 #: The columns of pdmd's own lists, apart from those of files.
 OWN_COLUMNS = "text", "id", "tags"
 MAX_NAMED_COLUMNS = 20
+#: No text encoder reads this many characters, and tokenising such a prompt takes minutes.
+LONGEST_PROMPT = 10**6
 
 Log = Callable[[str], object]
 #: Turns the lines of a plain text file into prompts: (a row for each line, the file's name, log) -> rows.
@@ -105,6 +107,9 @@ def parse_rows(content: bytes, name: str, log: Log | None = None, options: Seque
             "as a .txt with one prompt per line"
         )
     rows = raw_rows(content, name, with_file_names, log)
+    for where, row in rows:
+        if len(row["text"]) > LONGEST_PROMPT:
+            raise UserError(f"{where}: the prompt has more than {LONGEST_PROMPT:,} characters; shorten or split it")
     if ending in TABLES and not content.startswith(PARQUET):
         check_no_joined_rows(rows)
     prompts = clean_prompts(rows, name, log)

@@ -56,6 +56,41 @@ def sha256_with_imports(file: Path) -> str:
     return json_sha256({path.relative_to(file.parent).as_posix(): sha256(path) for path in files}, sort_keys=True)
 
 
+def reached_sha256(file: Path, class_name: str) -> str:
+    """Return a checksum of a class, and of the top-level statements that it uses in its file and in the user's modules.
+
+    Comments, docstrings and layout do not count. Nor does the rest of a script, such as the call that starts a run.
+    """
+    tree = syntax_tree(file)
+    classes: list[ast.stmt] = [
+        node for node in ast.walk(tree) if isinstance(node, ast.ClassDef) and node.name == class_name
+    ]
+    defined = {}
+    for module in tree, *map(syntax_tree, users_imports(file)):
+        for node in ast.walk(module):
+            if isinstance(node, ast.ClassDef | ast.FunctionDef) and ast.get_docstring(node):
+                del node.body[0]
+        for statement in module.body:
+            if names := _names_set_by(statement):
+                defined[statement] = names
+    reached = {*classes, *without_unused(defined, {class_name, *words_in(classes)}, words_in)}
+    return json_sha256(sorted(map(ast.unparse, reached)))
+
+
+def _names_set_by(statement: ast.stmt) -> set[str]:
+    """Return the names that a definition, an `import as` or an assignment such as `WEIGHTS["l2"] = 0.1` sets."""
+    match statement:
+        case ast.ClassDef(name=name) | ast.FunctionDef(name=name):
+            return {name}
+        case ast.Import(names=aliases) | ast.ImportFrom(names=aliases):
+            return {alias.asname for alias in aliases if alias.asname}
+        case ast.Assign(targets=targets):
+            return {node.id for node in ast.walk(ast.Tuple(targets)) if isinstance(node, ast.Name)}
+        case ast.AnnAssign(target=ast.Name(id=name)) | ast.AugAssign(target=ast.Name(id=name)):
+            return {name}
+    return set()
+
+
 def users_imports(
     file: Path,
     below: Path | None = None,

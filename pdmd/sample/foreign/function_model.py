@@ -84,8 +84,8 @@ class FunctionModel:
     def identity(self) -> dict[str, Any]:
         """Return what identifies the function in results, and decides whether its samples can be reused.
 
-        The code does not show which weights it loads, so the checksum of the first sample is part of the identity. If
-        the file imports other modules of the user's, a checksum that covers them is added under the key CONFIGURATION.
+        The code does not show which weights it loads, so the checksum of the first sample is recorded too. If the
+        file imports other modules of the user's, a checksum that covers them is added under the key CONFIGURATION.
         """
         identity = {"kind": FUNCTION, "sha256": self.code_sha256, "first_sample": self.first_sample}
         imports_user_modules = self.sha256_with_imports != self.code_sha256

@@ -29,7 +29,6 @@ from pdmd.sample.foreign.loading import (
 from pdmd.sample.foreign.meter import Meter, check_schedule
 from pdmd.sample.foreign.noise import starting_from
 from pdmd.sample.foreign.schedulers import is_flow, passes_levels
-from pdmd.sample.model import warn_of_shape
 from pdmd.sample.schedule import Schedule
 from pdmd.sample.settings_in_words import in_words
 from pdmd.sample.stopwatch import Stopwatch
@@ -37,7 +36,7 @@ from pdmd.teachers import References
 from pdmd.teachers.families.pipeline import LONGEST_PROMPT
 from pdmd.teachers.families.stock import arguments
 from pdmd.teachers.families.stock.prompts import takes_several_references
-from pdmd.teachers.input_images import Images, each_image, only_image
+from pdmd.teachers.input_images import Images, each_image, fitted, only_image
 from pdmd.teachers.interface import AS_PIPELINE, TokenLimit
 from pdmd.teachers.prompt_text import pipeline_limits
 from pdmd.teachers.sources.kinds import call_parameters, length_argument
@@ -76,7 +75,7 @@ class PipelineModel:
     stopwatch: Stopwatch | None = None
     #: It takes no batches, because in a batch a sample's noise could depend on the other samples.
     one_at_a_time = True
-    has_warned_of_shape = False
+    crops_images = True
 
     def __post_init__(self) -> None:
         settings = self.settings
@@ -148,7 +147,13 @@ class PipelineModel:
         prompts, seeds, frames, images = as_request(prompts, seeds, frames, images)
         samples = []
         for i, (prompt, seed) in enumerate(zip(prompts, seeds, strict=True)):
-            samples.append(self._sample(prompt, seed, frames, images[i] if images else None, self.stopwatch))
+            image = images[i] if images else None
+            pixels = self._sample(prompt, seed, frames, image, self.stopwatch)
+            if image is not None and not all(self.size):  # only a sample shows whether the pipeline has stretched it
+                cropped = fitted(image, pixels.shape[1:3])
+                if cropped is not image:
+                    pixels = self._sample(prompt, seed, frames, cropped, self.stopwatch)
+            samples.append(pixels)
         return np.stack(samples)
 
     @sampling_modes()
@@ -185,11 +190,7 @@ class PipelineModel:
     def _pixels(self, prompt: str, seed: int, frames: int | None, images: References | None) -> np.ndarray:
         output = self._call(prompt, seed, frames, images, "np")
         with explained(f"{self.name}, with seed {seed}"):
-            pixels = as_pixels(output)
-        # `_call` has checked the input image's shape only if the size was known in advance, which it usually is not.
-        if images is not None:
-            warn_of_shape(self, images, pixels.shape[1:3])
-        return pixels
+            return as_pixels(output)
 
     @contextmanager
     def _metered(self, stopwatch: Stopwatch | None) -> Iterator[None]:
@@ -210,9 +211,9 @@ class PipelineModel:
         """Call the pipeline for one sample, and return its first output. `output_type` is "np" or "latent"."""
         if self.progress:
             self.progress(0, self.settings.steps)
-        call = self._call_arguments(prompt, seed, frames, images, output_type)
         if images is not None:
-            warn_of_shape(self, images, self.size)
+            images = fitted(images, self.size)
+        call = self._call_arguments(prompt, seed, frames, images, output_type)
         with (
             explained(f"{self.name} cannot sample"),
             self._seeded(seed),

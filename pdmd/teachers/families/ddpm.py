@@ -110,7 +110,7 @@ class Ddpm(Teacher):
     def student_grid(self, wanted: Sequence[float]) -> tuple[float, ...]:
         return self.schedule.student_grid(wanted)
 
-    def differences(self) -> list[str]:
+    def differences(self, is_strict: bool = False) -> list[str]:
         """Return warnings about where pdmd's sampling differs from that of the diffusers pipeline.
 
         There is at most one: the pipeline's scheduler clips the pixels, and the teacher's images depend on that.

@@ -14,7 +14,7 @@ on DDPM's timesteps. `experts[0]` is the teacher's frozen copy of the network, a
 
 import hashlib
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import asdict, dataclass, replace
 from functools import cached_property
 from typing import Any
 
@@ -35,6 +35,7 @@ from pdmd.teachers.families.module_convention import convention_warning, sample_
 from pdmd.teachers.families.module_copies import check_gradient, copy_of
 from pdmd.teachers.families.module_fingerprint import (
     COMPILED,
+    RANDOM_MARGIN,
     Fingerprint,
     coarse_sha256,
     projections,
@@ -111,19 +112,23 @@ class ModuleTeacher(Teacher):
                 raise UserError(f"{self.name}: {call} changes x in place; let it work on x.clone()")
         return x0_from_velocity(x, v, t)
 
-    def differences(self) -> list[str]:
+    def differences(self, is_strict: bool = False) -> list[str]:
         """Return warnings about a module that may give a poor student. A built-in module is known to be right."""
         is_built_in = self.domain != OPEN
         if is_built_in:
             return []
-        warnings = [self._convention_warning(), *self.gradient_warnings]
+        warnings = [self._convention_warning(is_strict), *self.gradient_warnings]
         return [warning for warning in warnings if warning]
 
-    def _convention_warning(self) -> str:
+    def _convention_warning(self, is_strict: bool) -> str:
         """Return a warning if FlowModel seems to misstate how the module counts time or what it predicts, or ""."""
+        if not self.model.check_convention:
+            return ""
         cond = self.encode(_evenly_spaced(self.model.prompts, sample_count(self.model))).to(self.device)
         try:
-            return convention_warning(self.model, self.caller.dtype, self.experts[0], _unwrapped(cond), self.device)
+            return convention_warning(
+                self.model, self.caller.dtype, self.experts[0], _unwrapped(cond), self.device, is_strict
+            )
         except torch.OutOfMemoryError:  # the test's batch may be larger than any that the user asks for
             log_once_per_command(f"there is too little memory to test the convention of {self.name}")
             return ""
@@ -150,6 +155,19 @@ class ModuleTeacher(Teacher):
     @cached_property
     def fingerprint(self) -> Fingerprint:
         return self.take_fingerprint()
+
+    def check_unchanged(self, recorded: Any, file: object, when: str) -> None:
+        """Raise UserError if the module computes something else than the fingerprint that is `recorded` in a file.
+        `when` tells the user of that time, as in "runs/a was started"."""
+        change = self.fingerprint.change_since(recorded, file)
+        if change is None or not self.model.check_code:
+            return
+        own_noise = self.take_fingerprint().change_since(asdict(self.fingerprint), file)
+        if own_noise is None or change.size > RANDOM_MARGIN * own_noise.size:
+            raise UserError(
+                f"{self.name} does not compute what it did when {when} ({change}); restore its forward and condition, "
+                "or distil again with another out. If that is only rounding, give FlowModel check_code=False"
+            )
 
     @cached_property
     def first_sample(self) -> str:  # type: ignore[override]
@@ -192,7 +210,7 @@ class ModuleTeacher(Teacher):
             with explained(f"{self.name}: {self.caller.in_words} fails with gradients"):
                 return self.velocity(net, x[:1], x.new_full((1,), 0.5), cond[:1])
 
-        self.gradient_warnings = check_gradient(self.name, self.net, self.network(), velocity_of)
+        self.gradient_warnings = check_gradient(self.name, self.net, self.network(), velocity_of, self.model.check_code)
         self.fingerprint = self.take_fingerprint()  # now, because a run is about to shard the teacher
 
     def network(self, t: float = 1.0, lora: Lora | None = None) -> nn.Module:

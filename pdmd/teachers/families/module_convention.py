@@ -10,7 +10,8 @@ A trained velocity is a conditional mean, which gives two tests:
 2. On noisy versions x of its own samples, the network predicts the velocity no worse than the simple guess c * x does,
    with the best constant c. This guess is "the best multiple of x".
 
-An untrained network fails both tests too, so the result is only a warning.
+A network that passes with another convention is refused. One that fails with all, as an untrained network may, only
+gets a warning.
 """
 
 import math
@@ -22,7 +23,7 @@ from typing import Any
 import torch
 from torch import Tensor, nn
 
-from pdmd.errors import out_of_memory
+from pdmd.errors import UserError, out_of_memory
 from pdmd.flow import euler, renoise, shift_time, time_grid
 from pdmd.flow_model import VELOCITY, FlowModel
 from pdmd.teachers.families.ddpm_schedule import NOISE, PREDICTIONS
@@ -42,12 +43,14 @@ BATCH_ELEMENTS, MAX_SAMPLES = 2**15, 64
 USUAL_BETAS = "torch.linspace(1e-4, 0.02, 1000)"
 
 
-def convention_warning(model: FlowModel, dtype: str, net: nn.Module, cond: Any, device: torch.device) -> str:
+def convention_warning(
+    model: FlowModel, dtype: str, net: nn.Module, cond: Any, device: torch.device, is_strict: bool = False
+) -> str:
     """Test `net`, and return a warning if it fails, or "" if it passes. `cond` has `sample_count(model)` rows.
 
     If the network fails, the usual other conventions are tested too, and the warning suggests the arguments of
     FlowModel that fit best. Testing takes 14 calls of the network. Each repetition, with the model's time shift or with
-    another convention, takes up to 14 more.
+    another convention, takes up to 14 more. With `is_strict`, such a suggestion is raised as a UserError.
     """
 
     def error_ratio(variant: FlowModel) -> float:
@@ -77,6 +80,8 @@ def convention_warning(model: FlowModel, dtype: str, net: nn.Module, cond: Any, 
     if not passing_ratios:
         return f"{problem}; check forward=, predicts= and betas= (docs/python.md)"
     best_arguments = min(passing_ratios, key=lambda arguments: passing_ratios[arguments])
+    if is_strict:
+        raise UserError(f"{problem}; try {best_arguments}, or if it is right, add check_convention=False")
     return f"{problem}; try {best_arguments} (docs/python.md)"
 
 

@@ -38,14 +38,14 @@ def copy_of(net: nn.Module) -> nn.Module:
 
 
 def check_gradient(
-    name: str, original: nn.Module, copied: nn.Module, output_of: Callable[[nn.Module], Tensor]
+    name: str, original: nn.Module, copied: nn.Module, output_of: Callable[[nn.Module], Tensor], is_strict: bool = True
 ) -> list[str]:
     """Check that a backward pass through `output_of(copied)` gives gradients to the copy. `name` is for messages.
 
-    Return warnings if the pass also reaches trainable parameters of the `original` or of other networks, because a
-    student would not train those. Their gradients are left as they were.
+    Return a warning if the pass also reaches trainable parameters of other networks, because a student would not train
+    those. Their gradients are left as they were.
 
-    Raises UserError if the pass fails, or if it does not reach the copy.
+    Raises UserError if the pass fails, if it does not reach the copy, or with `is_strict` if it reaches the `original`.
     """
     output = output_of(copied)
     copy_parameters, original_parameters = set(copied.parameters()), set(original.parameters())
@@ -68,18 +68,17 @@ def check_gradient(
             "FlowModel, and call it in forward=lambda net, x, t, cond: ..."
         )
 
-    warnings = []
-    if shared_names:
-        warnings.append(
+    if shared_names and is_strict:
+        raise UserError(
             f"a copy of {name} still uses {len(shared_names)} parameter(s) of the original, such as {shared_names[0]}, "
-            f"so its student does not train them there; {advice}"
+            f"so its student would not train them there; {advice}, or add check_code=False"
         )
     if foreign := reached - copy_parameters - original_parameters:
-        warnings.append(
+        return [
             f"{name} uses {len(foreign)} trainable parameter(s) that are not part of it, so its student does not "
             "train them; store their network in the module, or freeze it"
-        )
-    return warnings
+        ]
+    return []
 
 
 def _reached_by_backward(

@@ -27,8 +27,8 @@ FINGERPRINT = "fingerprint"
 PROJECTIONS = 16
 #: The relative difference that rounding explains, by dtype. GPUs round the input of float32 convolutions to 10 bits.
 ROUNDING = {"float32": 0.005, "bfloat16": 0.05}
-#: A relative difference above this cannot come from rounding, even if the user's code lowers the precision internally.
-SURELY_CHANGED = 0.2
+#: A module that draws random numbers has changed if it differs this many times as much as two of its calls do.
+RANDOM_MARGIN = 3
 #: What torch.compile adds to the names of a module's weights.
 COMPILED = "_orig_mod."
 

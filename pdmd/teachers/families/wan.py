@@ -124,7 +124,14 @@ class Wan(PipelineTeacher):
         vae = self.pipeline.vae.config
         if frames < 1 or (frames - 1) % vae.scale_factor_temporal:
             raise UserError(f"frames {frames}: teacher {self.name} makes 1 + {vae.scale_factor_temporal} k frames")
-        return super().shape(frames)
+        shape, config = super().shape(frames), self.pipeline.transformer.config
+        positions = [side // patch for side, patch in zip(shape[1:], config.patch_size, strict=True)]
+        if max(positions) > config.rope_max_seq_len:
+            raise UserError(
+                f"{frames} frames of {self.size[0]} x {self.size[1]} have more positions than teacher {self.name} "
+                "knows; lower the height, the width or the frames"
+            )
+        return shape
 
     def tokens(self, frames: int) -> int:
         return math.prod(self.shape(frames)[1:]) // math.prod(self.pipeline.transformer.config.patch_size)

@@ -2,6 +2,7 @@
 
 Open runner.py first.
 
+offloading.py              keeps the activations for the backward pass in host memory
 runner.py                  calls networks: picks the expert for a noise level, sets the precision, offloads idle ones
 gradient_checkpointing.py  gradient checkpointing that recomputes each block with the right LoRA adapter
 lora.py                    keeps several LoRA adapters on one frozen transformer, and merges LoRAs into weights

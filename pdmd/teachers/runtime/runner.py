@@ -17,7 +17,6 @@ from typing import Any, ClassVar
 
 import torch
 from torch import Tensor, nn
-from torch.autograd.graph import save_on_cpu
 from torch.utils._pytree import tree_map_only
 
 from pdmd.distributed import processes, sharding
@@ -26,6 +25,7 @@ from pdmd.plan import expert_at
 from pdmd.teachers.interface import Compute, Lora, Teacher
 from pdmd.teachers.runtime.gradient_checkpointing import checkpoint_blocks
 from pdmd.teachers.runtime.lora import adapt, adapters_of, base_of, copy_without_adapters, remove
+from pdmd.teachers.runtime.offloading import offloading_activations
 
 #: Where offloaded networks are kept.
 CPU = torch.device("cpu")
@@ -220,7 +220,7 @@ class Runner(Teacher):
             elif self.needs_float32:
                 stack.enter_context(torch.autocast(self.device.type, enabled=False))
             if self.compute.offload and torch.is_grad_enabled():
-                stack.enter_context(save_on_cpu(pin_memory=self.device.type == "cuda"))
+                stack.enter_context(offloading_activations(pin_memory=self.device.type == "cuda"))
             return net(*args, **kwargs)
 
     @abstractmethod

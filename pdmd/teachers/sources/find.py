@@ -231,6 +231,12 @@ def _check_folder(model: ModelSource, recorded_sha256: object) -> None:
     files = model.files
     if model.name in SHIPPED:
         return
+    if model.folder.is_file() and not recorded_sha256:
+        for what in single_file.read_checkpoint(model.folder).sampling.unfollowed:
+            raise UserError(
+                f"{model.name} states {what}, which pdmd cannot follow; state its schedule in a .yaml beside it, or "
+                "give the model as a folder in diffusers' format"
+            )
     if files.index:
         check_parts(model.name, files)
     try:

@@ -36,6 +36,8 @@ PIN = "hub"
 MERGED = "merged_lora"
 #: A key in `StudentFile.teacher`, unless that teacher is a student: the noise levels between its transformers.
 TEACHER_BOUNDS = "boundaries"
+#: A key in `StudentFile.teacher`: the settings in the teacher's own pdmd.json, as they were in training.
+OWN_SETTINGS = "own_settings"
 #: A key in the model_index.json of a student that is a whole pipeline. If the key is there and student.json is not, the
 #: download was incomplete.
 STUDENT_MARK = "_pdmd_student"
@@ -236,7 +238,11 @@ def recorded_overrides(student: StudentFile) -> dict[str, Any]:
 
     They override the teacher's defaults. Raises UserError if the record is damaged.
     """
-    recorded = student.teacher.get("settings") or {}
+    return checked_settings(student.teacher.get("settings") or {})
+
+
+def checked_settings(recorded: object) -> dict[str, Any]:
+    """Return a teacher's settings from student.json. Raises UserError if they are damaged."""
     if not isinstance(recorded, dict):
         raise UserError(f"{STUDENT_FILE} is damaged: its teacher's settings are not a table")
     return check(Settings, recorded, f"{STUDENT_FILE}, its teacher's settings")

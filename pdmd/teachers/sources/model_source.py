@@ -23,7 +23,7 @@ from pdmd.teachers.sources import single_file, ti2v
 from pdmd.teachers.sources.folder_checks import check_weights
 from pdmd.teachers.sources.kinds import TAKES_IMAGE, is_variance_preserving, length_argument, pipeline_class
 from pdmd.teachers.sources.lora_files import check_lora
-from pdmd.teachers.sources.model_files import StudentFile, recorded_overrides
+from pdmd.teachers.sources.model_files import OWN_SETTINGS, StudentFile, checked_settings, recorded_overrides
 from pdmd.teachers.sources.pipeline_folder import PipelineFolder, read_table
 from pdmd.teachers.sources.public_students import needs_few_steps
 from pdmd.teachers.sources.published import HUB_IDS, PUBLISHED, Blueprint
@@ -266,8 +266,14 @@ class ModelSource:
         return replace(self, files=ti2v.from_image(self.files), alias_of=self.alias_of and self.alias_of.from_image())
 
     def as_recorded(self, recorded: Mapping[str, Any]) -> ModelSource:
-        """Return a teacher as a run or a student has `recorded` it, which says whether TI2V-5B took an image."""
+        """Return a teacher as a run or a student has `recorded` it, which says whether TI2V-5B took an image. A
+        student's teacher also gets the settings that its pdmd.json had in training."""
         teacher = replace(self, lora_in_folder=None)  # the training has chosen its LoRAs
+        if OWN_SETTINGS in recorded:
+            settings = checked_settings(recorded[OWN_SETTINGS])
+            teacher = replace(
+                teacher, settings=settings, alias_of=self.alias_of and self.alias_of.as_recorded(recorded)
+            )
         return teacher.from_image() if ti2v.took_image(recorded) else teacher
 
     @property

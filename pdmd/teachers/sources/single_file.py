@@ -23,7 +23,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Any
 
-from pdmd.errors import UserError, explained, warn_once
+from pdmd.errors import UserError, explained
 from pdmd.io.checksums import cached_sha256, json_sha256
 from pdmd.io.console.once import log_once_per_command
 from pdmd.io.files import cache_folder, parse_json, refuse_pointers, whole_folder, write_text
@@ -117,8 +117,6 @@ def converted(file: Path) -> Path:
         )
     if unused:
         report_unused(file, unused)
-    for sentence in checkpoint.sampling.warnings:
-        warn_once(sentence)
     for sentence in checkpoint.sampling.notes:
         log_once_per_command(sentence)
     return folder
@@ -308,14 +306,14 @@ class CheckpointSampling:
     scheduler  the options in which its scheduler differs from the base model's
     marked     the part of `scheduler` that the file's marks state
     clip_skip  how many of CLIP's last layers are skipped
-    warnings   about a noise schedule or a prediction type that the checkpoint may need, and pdmd cannot follow
+    unfollowed a noise schedule or a prediction type that the checkpoint needs, and pdmd cannot follow
     notes      about what else it states in vain
     """
 
     scheduler: dict[str, object]
     marked: dict[str, object]
     clip_skip: int
-    warnings: list[str]
+    unfollowed: list[str]
     notes: list[str]
 
 
@@ -349,7 +347,7 @@ def read_sampling(file: Path, opened: Any, is_xl: bool) -> CheckpointSampling:
             scheduler |= _schedule(params)
 
     # The file may store its noise schedule as a tensor. pdmd does not sample with that tensor, but reads its last value
-    # to detect zero terminal SNR, and to warn of an unusual schedule that no .yaml describes.
+    # to detect zero terminal SNR, and to notice an unusual schedule that no .yaml describes.
     last_alpha = _last_alpha(opened) if "alphas_cumprod" in names else LAST_ALPHA
     yaml_has_schedule = scheduler != marked  # so far, only a .yaml's schedule can have been added to the marks
     known = None, "epsilon", "v_prediction", "sample"
@@ -358,7 +356,6 @@ def read_sampling(file: Path, opened: Any, is_xl: bool) -> CheckpointSampling:
         zero_snr = True
     elif not math.isclose(last_alpha, LAST_ALPHA, rel_tol=0.1) and not yaml_has_schedule:
         unfollowed.append("a noise schedule of its own in alphas_cumprod")
-    warnings = [f"{file} states {what}, but is sampled like its base" for what in unfollowed]
 
     # The first prediction type other than noise wins, because merged models often keep a stale "epsilon".
     for prediction in predictions:
@@ -373,7 +370,7 @@ def read_sampling(file: Path, opened: Any, is_xl: bool) -> CheckpointSampling:
 
     if is_xl and clip_skip > 1:
         notes.append(f"{file} states clip skip {clip_skip + 1}, but SDXL is trained and sampled with clip skip 2")
-    return CheckpointSampling(scheduler, marked, 0 if is_xl else clip_skip, warnings, notes)
+    return CheckpointSampling(scheduler, marked, 0 if is_xl else clip_skip, unfollowed, notes)
 
 
 def _marked_options(tensor_names: set[str], metadata: dict[str, str]) -> dict[str, object]:

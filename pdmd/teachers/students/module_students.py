@@ -2,7 +2,7 @@
 
 A student consists of "experts", copies of the module that each take some of its steps. Its folder has the state dict of
 each expert, and no code. So only a caller who has the module can load the student. pdmd then checks that the module has
-the same weights as in training, and warns if its "fingerprint", a summary of what it computes, has changed.
+the same weights as in training, and the same "fingerprint", a summary of what it computes.
 
 pdmd calls the three main functions through FAMILY, at the end of the file. A `ModuleTeacher` wraps the user's module,
 and its "identity" is a dict with the checksum of its weights and its settings.
@@ -17,7 +17,7 @@ from typing import Any
 from safetensors.torch import load_file, save_file
 from torch import nn
 
-from pdmd.errors import UserError, explained, warn
+from pdmd.errors import UserError, explained
 from pdmd.plan import expert_at
 from pdmd.teachers.families.module import ModuleTeacher, load_teacher
 from pdmd.teachers.families.module_fingerprint import COMPILED, FINGERPRINT
@@ -76,7 +76,7 @@ def _load_student(spec: ModelSpec) -> tuple[Teacher, list[nn.Module], dict[str, 
     recorded = source.student.teacher.get("sha256")
     if all(identity["sha256"] != recorded for identity in identities_of(teacher)):
         raise UserError(f"{source.name} is the student of other weights than {teacher.name} has; give its own teacher")
-    _warn_of_changed_code(teacher, source)
+    _check_same_code(teacher, source)
     experts = [_load_expert(source.folder, k, teacher.network()) for k in range(source.student.expert_count)]
     identity = student_identity(source) | {"family": MODULE, "first_sample": teacher.first_sample}
     return teacher, [net.requires_grad_(False) for net in experts], identity
@@ -94,8 +94,8 @@ def _load_expert(folder: Path, index: int, net: nn.Module) -> nn.Module:
     return net
 
 
-def _warn_of_changed_code(teacher: ModuleTeacher, source: ModelSource) -> None:
-    """Warn if a student is about to run with another forward or condition than it was trained with."""
+def _check_same_code(teacher: ModuleTeacher, source: ModelSource) -> None:
+    """Raise UserError if a student is about to run with another forward or condition than it was trained with."""
     assert source.student
     file, record = source.folder / STUDENT_FILE, source.student.teacher
     if source.checkpoint:
@@ -103,11 +103,7 @@ def _warn_of_changed_code(teacher: ModuleTeacher, source: ModelSource) -> None:
         # fingerprint from the time of training is in the run's config.json.
         file = run_of_checkpoint(source.checkpoint) / "config.json"
         record = read_table(file)
-    if change := teacher.fingerprint.change_since(record.get(FINGERPRINT), file):
-        warn(
-            f"{teacher.name} does not compute what it did when {source.name} was distilled ({change}), and the student "
-            "runs with the same code; restore that code, or distil again with another out"
-        )
+    teacher.check_unchanged(record.get(FINGERPRINT), file, f"{source.name} was distilled")
 
 
 FAMILY = Family(load_teacher, _load_student, _save_student, _start_student)

@@ -25,7 +25,7 @@ import torch
 from safetensors.torch import load_file, save_file
 from torch import Tensor, nn
 
-from pdmd.errors import UserError, explained, warn_once
+from pdmd.errors import UserError, explained
 from pdmd.flow import shift_of
 from pdmd.teachers.adapters.fine_tune import merge_file
 from pdmd.teachers.families.pipeline import PipelineTeacher
@@ -35,6 +35,7 @@ from pdmd.teachers.runtime.lora import Adapted, Factors, FineTune, adapt, change
 from pdmd.teachers.sources.headers import has_scales
 from pdmd.teachers.sources.model_files import (
     CARD,
+    OWN_SETTINGS,
     SETTINGS_FILE,
     STUDENT_MARK,
     TEACHER_BOUNDS,
@@ -87,6 +88,7 @@ def _teacher_record(teacher: PipelineTeacher) -> dict[str, Any]:
     """Return what student.json records about the teacher."""
     sampling = {"guidance": teacher.guidance, "network_calls": teacher.network_calls(teacher.steps)}
     record = teacher.identity() | {"name": public_name(teacher.spec)} | pin_record(teacher.pin) | sampling
+    record[OWN_SETTINGS] = dict(teacher.source.settings)
     if _has_scaled_weights(teacher):
         record[SCALED] = True
     if not teacher.source.student:
@@ -354,22 +356,19 @@ def check_base(base: PipelineTeacher, folder: Path, student: StudentFile) -> Non
         )
 
 
-def warn_of_other_configuration(base: PipelineTeacher, folder: Path, student: StudentFile) -> None:
-    """Warn if a LoRA student's base has moved, and has another configuration than in training.
+def check_configuration(base: PipelineTeacher, folder: Path, student: StudentFile) -> None:
+    """Raise UserError if a LoRA student's base has another configuration than in training.
 
-    The configuration is compared by a checksum, which also covers the size of the samples. The user may have changed
-    that size on purpose, so a difference is no error. If the student's folder has a pdmd.json, that file may set the
-    size and so explain the difference, and there is no warning either.
+    The configuration is compared by a checksum, which also covers the size of the samples. A pdmd.json in the student's
+    folder may set that size, so such a student is not checked.
     """
-    assert student.lora
     recorded = student.teacher.get(CONFIGURATION)
-    has_moved = base.spec != student.lora.base
-    if not has_moved or recorded is None or (folder / SETTINGS_FILE).exists():
+    if recorded is None or (folder / SETTINGS_FILE).exists():
         return
     if all(identity.get(CONFIGURATION) != recorded for identity in identities_of(base)):
-        warn_once(
-            f"{base.spec} has the weights of the student's teacher, but another configuration or size, so the samples "
-            "may differ; compare its .json files with those of the original"
+        raise UserError(
+            f"{base.spec} has the weights of the student's teacher, but another configuration or size; restore its "
+            f".json files, or to use it as it is, state the student's height and width in {folder / SETTINGS_FILE}"
         )
 
 

@@ -27,7 +27,7 @@ from pdmd.io.prompt_files.prompt_file import Log
 from pdmd.plan import Phase
 from pdmd.rollout import simulate
 from pdmd.teachers import Cond, Prompts, Teacher
-from pdmd.train.data.prompt_images import Cropped, crops_images
+from pdmd.train.data.prompt_images import Cropped, crops_for_each_size
 from pdmd.train.data.sizes import Bucket, parse_sizes, size_index_of_step
 from pdmd.train.data.training_prompts import EncodedPrompts, LazyConditions, checksum, encode_prompts, prompts_of
 from pdmd.trainer import Trainer
@@ -73,7 +73,7 @@ class Batches:
         Buckets with equal prompts usually share one encoding. But if the prompts have first frames and the run sets
         `sizes`, these are cropped to each bucket's size, so each bucket is encoded by itself.
         """
-        if prompts.images and crops_images(self.config, self.teacher):
+        if prompts.images and crops_for_each_size(self.config, self.teacher):
             cropped = Cropped(prompts.images, *sized_teacher.size)
             return encode_prompts(sized_teacher, Prompts(prompts.texts, cropped), show_progress)
         for encoded in self.encoded_prompts.values():

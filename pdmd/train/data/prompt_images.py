@@ -25,12 +25,11 @@ from pdmd.io.prompt_files.image_columns import (
     row_images,
     unused_file_columns,
 )
-from pdmd.io.prompt_files.prompt_file import Log, Row, read_rows
+from pdmd.io.prompt_files.prompt_file import Row, read_rows
 from pdmd.teachers import References, Teacher
-from pdmd.teachers.input_images import MAY_STRETCH, aspect_ratio, shape_warning
+from pdmd.teachers.input_images import aspect_ratio, centre_crop, fitted
 from pdmd.teachers.sources.published import TI2V_ADVICE
 from pdmd.train.data.long_lists import training_subset
-from pdmd.train.data.sizes import parse_sizes
 
 
 def images_for(teacher: Teacher, rows: Sequence[Row], folder: Path) -> ImageFiles | None:
@@ -91,29 +90,24 @@ class ImageFiles(Sequence[References]):
 
 @dataclass(frozen=True)
 class Cropped(Sequence[References]):
-    """First frames, cropped at their centre to the aspect ratio of `height` and `width`. They are not resized.
-
-    A run with the setting `sizes` trains at several sizes, and uses each first frame at all of them. Without the crop,
-    the pipeline would stretch a wide image to fill a tall clip.
-    """
+    """Each prompt's images, cropped at their centre to the aspect ratio of `height` and `width`. Unless the crop
+    `is_exact`, an image of about that shape stays as it is."""
 
     images: Sequence[References]
     height: int
     width: int
+    is_exact: bool = True
 
     def __len__(self) -> int:
         return len(self.images)
 
     def __getitem__(self, index: Any) -> Any:
-        image = np.asarray(self.images[index])
-        scale = min(image.shape[0] / self.height, image.shape[1] / self.width)
-        height, width = max(1, round(scale * self.height)), max(1, round(scale * self.width))
-        top, left = (image.shape[0] - height) // 2, (image.shape[1] - width) // 2
-        return image[top : top + height, left : left + width]
+        image, size = self.images[index], (self.height, self.width)
+        return centre_crop(np.asarray(image), size) if self.is_exact else fitted(image, size)
 
 
-def crops_images(config: Config, teacher: Teacher) -> bool:
-    """Return whether the run crops its images to its `sizes`. An unmodified editing pipeline gets them whole."""
+def crops_for_each_size(config: Config, teacher: Teacher) -> bool:
+    """Return whether the run uses each image at all of its `sizes`. An unmodified editing pipeline has only one."""
     return bool(config.sizes) and not (teacher.edits and teacher.has_fixed_size)
 
 
@@ -146,37 +140,19 @@ def check_aspect_ratio(config: Config, teacher: Teacher) -> None:
         raise UserError(f"teacher {teacher.name} edits no images: leave out aspect_ratio, and use --set sizes")
 
 
-def in_shape_of_images(config: Config, teacher: Teacher, resumed: bool, warn: Log | None) -> Config:
+def in_shape_of_images(config: Config, teacher: Teacher, resumed: bool) -> Config:
     """Set the aspect ratio of the teacher's samples, and return the configuration that records this ratio.
 
     A new run for editing takes the median ratio of its images, unless `aspect_ratio` or the teacher's size is set. A
-    `resumed` run keeps the shape that it began with. `warn` gets a warning about images of another shape.
+    `resumed` run keeps the shape that it began with.
 
     Raises UserError if `aspect_ratio` is set for a teacher that does not edit.
     """
     check_aspect_ratio(config, teacher)
-    ratios = {} if resumed else _aspect_ratios(config, teacher)
-    if ratios and teacher.edits and not (config.aspect_ratio or teacher.size_is_set):
-        config = replace(config, aspect_ratio=median_low(ratios.values()))
+    if config.prompts and teacher.edits and not (resumed or config.aspect_ratio or teacher.size_is_set):
+        path = Path(config.prompts)
+        images = image_files(training_subset(read_rows(path), config), path.parent, teacher.edits)
+        config = replace(config, aspect_ratio=median_low(map(aspect_ratio, images)))
     if config.aspect_ratio:
         teacher.set_aspect_ratio(config.aspect_ratio)
-    if ratios and warn:
-        _warn_of_other_shapes(ratios, config, teacher, warn)
     return config
-
-
-def _aspect_ratios(config: Config, teacher: Teacher) -> dict[str, float]:
-    """Return the aspect ratio of each prompt's image, by the prompt's place in its file; empty without images."""
-    if not (config.prompts and teacher.first_frames):
-        return {}
-    path = Path(config.prompts)
-    images = image_files(training_subset(read_rows(path), config), path.parent, teacher.edits)
-    return {where: aspect_ratio(images[index]) for index, (where, _) in enumerate(images.files)}
-
-
-def _warn_of_other_shapes(ratios: dict[str, float], config: Config, teacher: Teacher, warn: Log) -> None:
-    """Warn, for each size that the run trains on, about the images that have another aspect ratio."""
-    outcome = "pdmd crops them at their centre" if crops_images(config, teacher) else MAY_STRETCH
-    for size in parse_sizes(config) or [teacher.size]:
-        if warning := shape_warning(ratios, size, outcome):
-            warn(warning)

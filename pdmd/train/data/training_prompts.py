@@ -24,11 +24,11 @@ from pdmd.io.console.once import log_once_per_command
 from pdmd.io.console.progress import Update, add_bar, progress_bars
 from pdmd.io.prompt_files.prompt_file import Log, Row, read_rows
 from pdmd.teachers import MIXTURE, MODULE, UNCONDITIONAL, Cond, Prompts, Teacher
-from pdmd.teachers.input_images import each_image
+from pdmd.teachers.input_images import Images, each_image
 from pdmd.teachers.prompt_text import prompt_warnings
 from pdmd.train.data.long_lists import training_subset
-from pdmd.train.data.prompt_images import check_columns_are_used, images_for
-from pdmd.upgrade.prompts import built_in_captions, prompts_of_file
+from pdmd.train.data.prompt_images import Cropped, check_columns_are_used, crops_for_each_size, images_for
+from pdmd.upgrade.prompts import CROPPINGS, built_in_captions, prompts_of_file
 
 
 def prompts_of(
@@ -62,7 +62,7 @@ def _read_prompts(config: Config, teacher: Teacher, warn: Log | None) -> Prompts
         log_once_per_command(
             f"the run takes a random {len(rows):,} of the {len(all_rows):,} prompts in {path} (prompt_count)"
         )
-    prompts = _prompts_in(rows, path, teacher)
+    prompts = _prompts_in(rows, config, teacher)
     domain_of(teacher.domain).check_prompts(prompts.texts, f"prompts {path}")
     if warn:
         texts_with_places = [(where, row["text"]) for where, row in rows]
@@ -71,8 +71,11 @@ def _read_prompts(config: Config, teacher: Teacher, warn: Log | None) -> Prompts
     return prompts
 
 
-def _prompts_in(rows: Sequence[Row], path: Path, teacher: Teacher) -> Prompts:
-    return Prompts([row["text"] for _, row in rows], images_for(teacher, rows, path.parent))
+def _prompts_in(rows: Sequence[Row], config: Config, teacher: Teacher, crops: bool = True) -> Prompts:
+    images: Images = images_for(teacher, rows, Path(config.prompts).parent)
+    if images and crops and not crops_for_each_size(config, teacher):
+        images = Cropped(images, *teacher.size, is_exact=False)
+    return Prompts([row["text"] for _, row in rows], images)
 
 
 def _read_as_begun(
@@ -83,9 +86,10 @@ def _read_as_begun(
 
     def prompts_if_matching(rows: Sequence[Row]) -> dict[int, Prompts] | None:
         with contextlib.suppress(UserError):  # the caller reads the file again, and reports the error
-            prompts = dict.fromkeys(lengths, _prompts_in(rows, path, teacher))
-            if checksum(prompts.values()) == sha256:
-                return prompts
+            for crops in CROPPINGS:
+                prompts = dict.fromkeys(lengths, _prompts_in(rows, config, teacher, crops))
+                if checksum(prompts.values()) == sha256:
+                    return prompts
         return None
 
     with contextlib.suppress(UserError):

@@ -13,7 +13,6 @@ the teacher's experts, so the teacher has `len(size.bounds) + 1` experts.
 A bare factor of 4 is usually the bytes of a float32, and a factor of 2 those of a bfloat16.
 """
 
-import dataclasses
 import math
 import re
 from contextlib import suppress
@@ -44,6 +43,8 @@ TRAINED_BYTES = 16
 ADAMW_TEMPORARIES, SHARDED_ADAMW_TEMPORARIES = 4, 10
 #: The float32 latents for each sample of a micro-batch: x_s, x0, x_t, the teacher's and the critic's output, and so on.
 LATENTS_PER_SAMPLE = 4
+#: What a pass saves outside its blocks, and the embedding of a timestep for each token, both in inputs of one block.
+INPUTS_OUTSIDE_BLOCKS, MODULATIONS = 4, 6
 FROZEN, POOL, ACTIVATIONS = "teacher: weights", "samples that later phases start from", "activations"
 STUDENT, CRITIC = "student: weights, gradient, optimiser", "critic: weights, gradient, optimiser"
 EMA, GATHERED = "student: EMA weights", "weights gathered from the shards"
@@ -260,8 +261,7 @@ def _graph_bytes(size: Size, config: Config, samples: float) -> float:
     """Return the bytes of activations on the device during the backward pass of this many samples."""
     activations = size.activations[config.dtype]
     running_block = samples * activations.block_backward  # the block whose gradient is being computed
-    # Usually the gradient flows through one sampling step. With `full_graph`, it flows through all steps of a phase.
-    steps_in_graph = max(phase.steps if phase.full_graph else 1 for phase in config.plan().phases)
+    steps_in_graph = _steps_in_graph(config)
     if config.checkpointing:  # the inputs of all blocks are kept, and one block at a time is recomputed
         inputs = steps_in_graph * samples * size.block_inputs * bytes_per_weight(config)
         # The kept output of attention is as large as a block's input, and is never offloaded.
@@ -308,17 +308,38 @@ def host_memory(size: Size, config: Config, processes: int = 1) -> dict[str, flo
         if offloaded > 0:  # the experts take turns on the device, so the resident ones need room on the host too
             swapped_experts = resident * expert_bytes(size, config)
 
-    # The offloaded activations are those that the device would hold in addition without `offload`.
-    all_activations = step_memory(size, dataclasses.replace(config, offload=False), processes)[ACTIVATIONS]
-    device_activations = step_memory(size, config, processes)[ACTIVATIONS]
     return {
         "offloaded networks": offloaded_networks,
         "the weights of start_from": start_from_bytes(size, config),
-        "offloaded activations": all_activations - device_activations,
+        "offloaded activations": pinned_bytes(size, config, processes) if config.offload else 0,
         "copies of swapped experts": swapped_experts,
         "embeddings": min(IN_MEMORY, 4 * size.prompt * count_prompts(config)) + 4 * size.prompt * config.batch,
         "a validation clip": CLIP_BYTES_PER_PIXEL * size.pixels if config.probe_every else 0.0,
     }
+
+
+def pinned_bytes(size: Size, config: Config, processes: int) -> float:
+    """Return the bytes of host memory that `offload` takes. torch rounds each pinned tensor up to a power of two."""
+    samples = config.rows_at_once(processes) / config.context
+    block_input = samples * size.block_inputs / size.blocks * bytes_per_weight(config)
+    pinned_input = _power_of_two(block_input)
+    if config.checkpointing:
+        pinned = (size.blocks + INPUTS_OUTSIDE_BLOCKS) * pinned_input
+        if size.level_bytes:
+            pinned += _power_of_two(MODULATIONS * block_input)
+    else:  # most activations are rounded as a block's input is, and the passes save the weights too
+        activations = samples * size.activations[config.dtype].saved + size.parameters * bytes_per_weight(config)
+        pinned = activations * (pinned_input / block_input if block_input else 1)
+    return _steps_in_graph(config) * pinned
+
+
+def _power_of_two(count: float) -> int:
+    return 1 << (max(1, math.ceil(count)) - 1).bit_length()
+
+
+def _steps_in_graph(config: Config) -> int:
+    """The gradient usually flows through one sampling step, and with `full_graph` through all steps of a phase."""
+    return max(phase.steps if phase.full_graph else 1 for phase in config.plan().phases)
 
 
 def start_from_bytes(size: Size, config: Config) -> int:

@@ -90,6 +90,7 @@ class Size:
     activations: Mapping[str, Activations]  # by dtype
     outside_blocks: int = 0  # parameters that are in no block, such as those of the embeddings
     block_inputs: float = 0  # elements of the inputs of all blocks, which gradient checkpointing keeps
+    blocks: int = 1
     level_bytes: float = 0  # extra bytes for a sample, if each token has its own noise level
     linear_flops: float = 0  # of a sample's forward pass, without attention
     attention_flops: float = 0
@@ -282,6 +283,7 @@ def size_by_formulas(blueprint: Blueprint, overrides: Mapping[str, Any] | None =
             dtype: block_activations(dtype, tokens * width, tokens * feed_forward, len(blocks)) for dtype in DTYPES
         },
         block_inputs=tokens * width * len(blocks),
+        blocks=len(blocks),
         level_bytes=level_bytes,
         linear_flops=2.0 * weights_per_token * tokens,
         attention_flops=4.0 * tokens**2 * width * len(blocks),
@@ -378,6 +380,7 @@ def counted_size(teacher: PipelineTeacher, counts: Counts) -> Size:
         outside_blocks=_parameters_outside_blocks(net),
         activations={dtype: block_activations(dtype, hidden, 4 * hidden, blocks) for dtype in DTYPES},
         block_inputs=counts.between_blocks,
+        blocks=max(1, round(blocks)),
         linear_flops=counts.linear_flops,
         attention_flops=counts.attention_flops,
         latent=latent,

@@ -35,7 +35,7 @@ from pdmd.teachers.sources.name_checks import check_name
 from pdmd.teachers.sources.run_layout import names_checkpoint
 from pdmd.teachers.sources.sampling import uses_guidance
 from pdmd.train.data.batches import frame_counts, teachers_at_sizes
-from pdmd.train.data.prompt_images import ImageFiles, check_aspect_ratio
+from pdmd.train.data.prompt_images import Cropped, ImageFiles, check_aspect_ratio
 from pdmd.train.data.sizes import has_own_code
 from pdmd.train.data.training_prompts import prompts_of
 from pdmd.train.preparing.experts import on_teachers_experts
@@ -235,8 +235,9 @@ def _check_prompts(config: Config, teacher: Teacher) -> None:
     will cost before they collect images.
     """
     if config.prompts:
-        prompts_by_frames = prompts_of(config, teacher, [teacher.frames])
-        images = prompts_by_frames[teacher.frames].images
+        images = prompts_of(config, teacher, [teacher.frames])[teacher.frames].images
+        if isinstance(images, Cropped):
+            images = images.images
         if isinstance(images, ImageFiles):
             images.check_present()
     elif teacher.first_frames:  # each prompt needs an image

@@ -16,7 +16,7 @@ from typing import Any
 import torch
 
 from pdmd.config import Config
-from pdmd.config.run_record.recorded_teacher import is_same_teacher, teacher_as_begun
+from pdmd.config.run_record.recorded_teacher import teacher_as_begun, teacher_difference
 from pdmd.config.run_record.run_config import (
     check_fine_tune_is_there,
     read_config,
@@ -40,7 +40,6 @@ from pdmd.train.networks import first_experts
 from pdmd.train.saved_state import checkpoints
 from pdmd.train.schedule import stage_of, stage_steps
 from pdmd.train.task import teacher_for_inference
-from pdmd.upgrade.identities import identities_of
 
 
 def student_of(
@@ -152,8 +151,8 @@ def _load_teacher(
         teacher = teacher_for_inference(config, teacher_as_begun(source, begun_with), device)
     except UserError as error:
         raise UserError(f"the checkpoints of {run} need its teacher: {error}") from error
-    if not is_same_teacher(begun_with, identities_of(teacher)):
-        problem = f"{config.teacher} has changed; restore it"
+    if difference := teacher_difference(begun_with, teacher):
+        problem = f"{config.teacher} has changed ({difference}); restore it"
         if has_moved:
             problem = f"{source.name} has another configuration; compare its .json files with those of the original"
         raise UserError(f"the checkpoints of {run} need its teacher, but {problem}")

@@ -7,9 +7,10 @@ be able to run code. To resume, the user names the class again.
 
 import inspect
 import traceback
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
+from functools import cache
 from pathlib import Path
 from types import CodeType
 
@@ -21,9 +22,9 @@ from pdmd.errors import Interrupted, UserError, first_line
 from pdmd.guards.overrides import check_overrides, defines_loss
 from pdmd.io.arguments import refusal
 from pdmd.io.checksums import json_sha256, sha256
-from pdmd.io.prompt_files.prompt_file import Log
 from pdmd.io.user_code.function_name import FUNCTION_NAME
 from pdmd.io.user_code.python_file import function_in
+from pdmd.io.user_code.python_imports import reached_sha256
 from pdmd.plan import Plan
 from pdmd.run import Run
 from pdmd.train.trainers.run_trainer import RunTrainer
@@ -52,8 +53,9 @@ class OwnTrainer:
         check_overrides(self.cls, Trainer, plan)
         check_all_used(self.cls, RunTrainer)
 
-    def check_same_as_in(self, run: Run, warn: Log) -> None:
-        """Raise UserError if the resumed `run` began with another class. Warn if only the class's code has changed."""
+    def check_same_as_in(self, run: Run, accepts_edits: bool) -> None:
+        """Raise UserError if the resumed `run` began with another class, or with other code unless the user
+        `accepts_edits`. The run then takes the edited code for its own."""
         recorded, current = run.trainer, self.record
         if recorded is None:
             if current:
@@ -66,11 +68,16 @@ class OwnTrainer:
                 f"{run.folder} trains with {recorded.name}, and a run's folder alone never runs code; choose another "
                 f"--out, or name that trainer again: {run.resume_command}"
             )
-        if current.sha256 != recorded.sha256:
-            warn(
-                f"the code of {current.name} has changed since {run.folder} began; to use it from the first update, "
-                "choose another --out"
+        is_edited = current.reached != recorded.reached if recorded.reached else current.sha256 != recorded.sha256
+        if not is_edited:
+            return
+        if not accepts_edits:
+            raise UserError(
+                f"the code of {current.name} has changed since {run.folder} began; choose another --out, or to keep "
+                "what the old code has trained, add --accept-edited-trainer (accept_edited_trainer=True)"
             )
+        run.content["trainer"] = asdict(current)
+        run.write_content()
 
     @contextmanager
     def errors_explained(self) -> Iterator[None]:
@@ -127,14 +134,14 @@ def find_trainer(trainer: object) -> OwnTrainer:
         name, file = match[2], str(Path(match[1]))
     else:
         name, file = cls.__name__, ""
-    return OwnTrainer(cls, TrainerRecord(name, code_sha256(cls), file))
+    return OwnTrainer(cls, TrainerRecord(name, code_sha256(cls), file, code_sha256(cls, cache(reached_sha256))))
 
 
-def code_sha256(subclass: type[Trainer]) -> str:
+def code_sha256(subclass: type[Trainer], of_file: Callable[[Path, str], str] | None = None) -> str:
     """Return a checksum of the code of a subclass, and of its bases other than Trainer.
 
-    It covers their plain attributes, and the whole files that define their methods. A method from a notebook has no
-    such file, so its bytecode counts instead.
+    It covers their plain attributes, and the files that define their methods: either whole, or by the checksum
+    `of_file(file, name of the class)`. A method from a notebook has no such file, so its bytecode counts instead.
     """
     parts = []
     for cls in subclass.__mro__:
@@ -144,8 +151,10 @@ def code_sha256(subclass: type[Trainer]) -> str:
             function = inspect.unwrap(value)
             if inspect.isfunction(function) and name != "__annotate_func__":  # Python keeps a class's type hints there
                 file = Path(function.__code__.co_filename)
-                code_identity = sha256(file) if file.is_file() else _without_location(function.__code__)
-                parts.append([name, code_identity])
+                if not file.is_file():
+                    parts.append([name, _without_location(function.__code__)])
+                else:
+                    parts.append([name, of_file(file, cls.__name__) if of_file else sha256(file)])
             elif isinstance(value, int | float | str | tuple) and not name.startswith("__"):
                 parts.append([name, repr(_with_sorted_sets(value))])
     return json_sha256(parts)

@@ -11,7 +11,6 @@ import numpy as np
 import pytest
 
 import pdmd
-from pdmd.benchmark import generate
 from pdmd.benchmark.generating import reuse, writer
 from pdmd.benchmark.render.formats.markdown_text import escape
 from pdmd.benchmark.results.saved import read_saved
@@ -117,17 +116,15 @@ def test_a_second_student_costs_none_of_the_clips_of_a_function_that_is_the_base
     assert written == ["teacher"] * 4 + ["first"] * 4 + ["second"] * 8
 
 
-@pytest.mark.parametrize(("error", "new_samples"), [(Stopped(), 2), (MemoryError(), 2), (ValueError("a bug"), 4)])
-def test_a_function_resumes_after_an_interruption_but_not_after_its_failure(
-    error, new_samples, tmp_path, written
-) -> None:
+@pytest.mark.parametrize("error", [Stopped(), MemoryError(), ValueError("a bug")])
+def test_a_function_resumes_after_an_interruption_or_an_error(error, tmp_path, written) -> None:
     model = Counted("mine")
     model.fails_at, model.error = 4, error  # after the warm-up and two samples
     with pytest.raises((Stopped, UserError)):
         bench([model], tmp_path)
     with pytest.raises(UserError, match="--base"):  # a refused command in between changes nothing
         bench([model], tmp_path, base="no such base")
-    for expected in new_samples, 4:
+    for expected in 2, 4:
         written.clear()
         bench([model], tmp_path)
         assert len(written) == expected
@@ -157,7 +154,7 @@ def test_a_function_resumes_only_if_it_still_makes_the_same_sample_of_each_promp
 
 
 def test_resuming_costs_no_more_than_the_checked_samples(tmp_path, monkeypatch) -> None:
-    monkeypatch.setattr(generate, "CHECKED_SAMPLES", 2)
+    monkeypatch.setattr(reuse, "CHECKED_SAMPLES", 2)
     model = Counted("mine")
     model.fails_at = 5
     with pytest.raises(Stopped):

@@ -93,7 +93,9 @@ def test_each_prompt_gets_its_image(cli, capfd) -> None:
 @pytest.mark.parametrize(("column", "advice"), [("seed", "--seed"), ("noise_seed", "--seed"), ("cfg", "is not used")])
 def test_an_unused_column_is_named_once(cli, capfd, column: str, advice: str) -> None:
     Path("table.csv").write_text(f"id,prompt,{column},empty\ncat,a cat,5,\n")
-    assert cli("sample", "my.py:picture", "--prompts=table.csv") == 0
+    assert cli("sample", "my.py:picture", "--prompts=table.csv") == (2 if advice == "--seed" else 0)
+    capfd.readouterr()
+    assert cli("sample", "my.py:picture", "--prompts=table.csv", "--seed=5") == 0
     (warning,) = [line for line in capfd.readouterr().err.splitlines() if line.startswith("warning")]
     assert f"the column '{column}'" in warning
     assert advice in warning

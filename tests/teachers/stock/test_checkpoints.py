@@ -152,7 +152,16 @@ def test_header_and_yaml_say_how_to_sample(tmp_path, header, model, scheduler, c
     file.with_suffix(".yaml").write_text(json.dumps({"model": {"params": model}}))
     sampling = single_file.read_checkpoint(file).sampling
     assert find_model(str(file)).settings == ({"call": {"clip_skip": 1}} if clip_skip else {})
-    assert (sampling.scheduler, sampling.clip_skip, sampling.warnings) == (scheduler, clip_skip, [])
+    assert (sampling.scheduler, sampling.clip_skip, sampling.unfollowed) == (scheduler, clip_skip, [])
+
+
+def test_a_schedule_that_pdmd_cannot_follow_is_refused_unless_a_run_has_recorded_the_file(tmp_path):
+    file = tmp_path / "mine.safetensors"
+    tensors = {single_file.UNET_INPUT: torch.ones(8, 4), "cond_stage_model.transformer.x": torch.ones(1)}
+    save_file(tensors | {"alphas_cumprod": torch.linspace(1, 0.5, 1000)}, file)
+    with pytest.raises(UserError, match="a noise schedule of its own"):
+        find_model(str(file))
+    find_model(str(file), sha256=single_file.cached_sha256(file))
 
 
 @pytest.mark.integration

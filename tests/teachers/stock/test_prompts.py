@@ -183,9 +183,10 @@ def test_portraits_train_a_student_of_portraits_and_an_earlier_run_stays_square(
 
 
 @pytest.mark.integration
-def test_a_size_that_is_set_stays_and_other_shapes_are_named(stock, tmp_path) -> None:
+def test_a_size_that_is_set_stays_and_other_shapes_are_cropped(stock, tmp_path) -> None:
     file = edits_file(tmp_path, {"a.png": picture(0, 128, 64)}, image="a.png")
-    config, warnings = config_of(stock("kontext"), tmp_path, f"prompts={file}"), list[str]()
-    assert prepare(config, warnings.append).teacher.size == (32, 48)
-    assert any(warning.startswith(f"{file}, line 1 has another shape") for warning in warnings)
+    config = config_of(stock("kontext"), tmp_path, f"prompts={file}")
+    task = prepare(config)
+    assert task.teacher.size == (32, 48)
+    assert task.batches.main_prompts.prompts.images[0].shape == (43, 64, 3)
     assert prepare(replace(config, aspect_ratio=0.67)).teacher.size == (48, 32)

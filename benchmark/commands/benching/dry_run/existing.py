@@ -56,7 +56,7 @@ def existing_samples(generation: Generation, model: PlannedModel, request: Reque
             continue
         if changed_files(record.get(OTHER_FILES), other_checksums_of(model)):
             continue
-        if model.name != request.certain_base and not has_todays_libraries(folder):
+        if not (request.with_role(generation).outlasts_upgrades or has_todays_libraries(folder)):
             continue
         # The settings agree. Find the samples that a model with the recorded identity would reuse, and then check
         # their size and the weights. The record's name, domain and PIN, a commit on the hub, are not in an identity.

@@ -1,7 +1,7 @@
-"""Finds the teacher of a resumed run, and checks that it is the teacher with which the run began.
+"""Checks that a resumed run has the inputs with which it began, whether it is finished or not (`check_loaded`).
 
-A student that learnt from two different teachers would be wrong without showing it. So a run records its teacher's
-"identity", the checksums of its weights and its settings, in config.json (`run.begun_with`). There are three cases:
+A student of other prompts or of another teacher would be wrong without showing it. So a run records the checksums and
+the settings of its inputs in config.json (`run.begun_with`). For the teacher, there are three cases:
 
 - Usually `pdmd train --resume --out RUN` names no teacher, and the recorded one is loaded again.
 - The teacher has moved, and the user names its new place with --teacher. The checksums show that it is the same model.
@@ -15,9 +15,9 @@ A student that learnt from two different teachers would be wrong without showing
 from dataclasses import asdict, replace
 from typing import TYPE_CHECKING
 
-from pdmd.commands.training.request import Job, warn_on_rank_0
+from pdmd.commands.training.request import Job
 from pdmd.errors import UserError
-from pdmd.teachers import check_device
+from pdmd.teachers import Teacher, check_device
 from pdmd.teachers.sources.find import find_model, find_teacher
 from pdmd.teachers.sources.model_source import ModelSource
 
@@ -63,33 +63,64 @@ def teacher_of_run(job: Job, run: Run, config: Config) -> ModelSource:
     return teacher_as_begun(source, run.begun_with)
 
 
-def check_same_teacher(run: Run, task: Task) -> None:
-    """Raise UserError if the run began with other prompts or another teacher.
+def check_loaded(job: Job, run: Run, config: Config, teacher: Teacher, prompts_sha256: str) -> None:
+    """Raise UserError if the run began with another teacher, other prompts, or other weights in `start_from`.
 
-    For a module, also compare its fingerprint with the recorded one. A large difference is an error. If rounding or the
-    module's random numbers may explain the difference, it is only a warning.
+    The run no longer needs those weights, so they are compared only if the job names them.
     """
     from pdmd.teachers.families.module import ModuleTeacher
-    from pdmd.teachers.families.module_fingerprint import FINGERPRINT, SURELY_CHANGED
+    from pdmd.teachers.families.module_fingerprint import FINGERPRINT
+    from pdmd.train.networks import start_sha256
 
-    if not run.begun_with:  # the run stopped before it recorded anything
-        return
-    teacher = task.teacher
-    run.check_same(teacher, task.batches.sha256)
-    if not isinstance(teacher, ModuleTeacher):
-        return
+    names_start = config.start_from and "start_from" in job.stated.settings
+    run.check_same(teacher, prompts_sha256, start_sha256(config.start_from) if names_start else "")
+    if run.begun_with and isinstance(teacher, ModuleTeacher):  # its code may have changed, even if its weights have not
+        teacher.check_unchanged(run.content.get(FINGERPRINT), run.folder / "config.json", f"{run.folder} was started")
 
-    file = run.folder / "config.json"  # named in the error if the recorded fingerprint is damaged
-    change = teacher.fingerprint.change_since(run.content.get(FINGERPRINT), file)
-    if change is None:  # the module computes what it did
+
+def check_finished(job: Job, run: Run, config: Config) -> None:
+    """Check a finished run's inputs, and record the new place of its teacher and of the teacher's LoRA files.
+
+    The run may have been copied from another machine. So this needs no GPU, and an input that is not on this machine
+    is missed only if the job names it.
+    """
+    from pdmd.train.data.batches import frame_counts
+    from pdmd.train.data.training_prompts import checksum, prompts_of
+    from pdmd.train.task import teacher_for_inference
+
+    named = job.stated.settings.keys()
+    names_teacher = bool(named & {"teacher", "teacher_lora"})
+    try:
+        source = teacher_of_run(job, run, config)
+    except UserError:
+        if names_teacher:
+            raise
         return
-    # Take a second fingerprint now. If it differs from the one just compared, the module draws random numbers.
-    is_random = teacher.take_fingerprint().change_since(asdict(teacher.fingerprint), file) is not None
-    problem = f"the teacher does not compute what it did when {run.folder} was started ({change})"
-    if change.size > SURELY_CHANGED and not is_random:
-        raise UserError(f"{problem}; restore its forward and condition, or start the run again with another --out")
-    cause = "its own random numbers" if is_random else "rounding"
-    warn_on_rank_0(f"{problem}; that may come from {cause}, but if you changed its code, use another --out")
+    if source.needs_download and not names_teacher:
+        return
+    teacher = teacher_for_inference(config, source, _device_or_cpu(config.device))
+
+    try:
+        prompts = prompts_of(config, teacher, frame_counts(config, teacher), None, run.begun_with.get("prompts", ""))
+        prompts_sha256 = checksum(prompts.values())
+    except UserError:
+        if "prompts" in named:
+            raise
+        prompts_sha256 = ""
+    check_loaded(job, run, config, teacher, prompts_sha256)
+
+    moved = replace(run.config, teacher=config.teacher, teacher_lora=config.teacher_lora)
+    if moved != run.config and not job.module:
+        run.adopt(moved, last_checkpoint=run.config.generator_steps)  # writes these settings to config.json
+        job.log(f"recorded that the teacher of {run.folder} is {', with '.join([config.teacher, *config.lora_files])}")
+
+
+def _device_or_cpu(device: str) -> str:
+    try:
+        check_device(device)
+    except UserError:  # this machine lacks the run's GPU
+        return "cpu"
+    return device
 
 
 def record_fingerprint(run: Run, task: Task) -> None:
@@ -101,26 +132,3 @@ def record_fingerprint(run: Run, task: Task) -> None:
     has_fingerprint = run.begun_with and FINGERPRINT in run.content
     if isinstance(task.teacher, ModuleTeacher) and not has_fingerprint:
         run.content[FINGERPRINT] = asdict(task.teacher.fingerprint)
-
-
-def record_moved_teacher(job: Job, run: Run, config: Config) -> None:
-    """Record in a finished run where its teacher and the teacher's LoRA files have moved to.
-
-    The run may have been copied from another machine, so this works without its prompts and without its GPU. Raises
-    UserError if the teacher at the new place is not the one that the run trained with.
-    """
-    from pdmd.train.task import teacher_for_inference
-
-    source = teacher_of_run(job, run, config)
-    try:
-        check_device(config.device)
-        device = config.device
-    except UserError:  # this machine lacks the run's GPU
-        device = "cpu"
-    teacher = teacher_for_inference(config, source, device)
-    if run.begun_with:
-        # The recorded checksum of the prompts is passed back in, so that only the teacher is compared.
-        run.check_same(teacher, run.begun_with.get("prompts", ""))
-    moved = replace(run.config, teacher=config.teacher, teacher_lora=config.teacher_lora)
-    run.adopt(moved, last_checkpoint=run.config.generator_steps)  # writes these settings to config.json
-    job.log(f"recorded that the teacher of {run.folder} is {', with '.join([config.teacher, *config.lora_files])}")
