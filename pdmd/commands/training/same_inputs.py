@@ -9,7 +9,7 @@ the settings of its inputs in config.json (`run.begun_with`). For the teacher, t
   that only a run's folder names. A module's code can change while its weights stay the same, so the run also records a
   "fingerprint": what the module returns for fixed inputs.
 
-`job` is the command that resumes the run, and `task` holds the teacher and the prompts once they are loaded.
+`job` is the command that resumes the run.
 """
 
 from dataclasses import asdict, replace
