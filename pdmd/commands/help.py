@@ -46,7 +46,7 @@ LAYOUTS = {
         "--teacher --method --set --device --out",
         {
             "Long runs": "--resume --processes --report-to",
-            "Training settings": "--recipe --student --fake --trainer",
+            "Training settings": "--recipe --student --fake --trainer --accept-edited-trainer",
             "Estimating the cost": "--dry-run --gpus --json",
         },
     ),

@@ -166,9 +166,9 @@ def test_the_run_of_a_module_draws_the_same_picture_and_continues(stored):
 
 @pytest.mark.parametrize("stored", WITH_A_SUBCLASS, indirect=True, ids=lambda path: path.stem)
 def test_the_run_of_a_subclass_continues_with_its_state(stored):
-    pdmd.distill(
-        module_teacher(), out=stored / "subclass-run", trainer=counting_trainer(), generator_steps=3, quiet=True
-    )
+    # Up to 0.19.0, a run recorded only the checksum of the whole store.py, which has changed since.
+    trainer = {"trainer": counting_trainer(), "accept_edited_trainer": True}
+    pdmd.distill(module_teacher(), out=stored / "subclass-run", generator_steps=3, quiet=True, **trainer)
     row = json.loads((stored / "subclass-run/metrics.jsonl").read_text().splitlines()[-1])
     assert (row["count"], row["lr"]) == pytest.approx((3, 0.1 / 6))
 

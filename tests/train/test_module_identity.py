@@ -90,7 +90,7 @@ def test_a_copy_that_shares_some_layers_is_refused_unless_the_user_insists(tmp_p
     teacher = replace(calling_it_in_part(), check_code=False)
     before = weights_sha256(teacher.net)
     distill(teacher, tmp_path, method="sgts")
-    student = distill(teacher, tmp_path, generator_steps=3)
+    student = distill(teacher, tmp_path, method="sgts", generator_steps=3)
     assert weights_sha256(teacher.net) == before != weights_sha256(student.experts[0])
 
 

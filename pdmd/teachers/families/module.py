@@ -162,7 +162,9 @@ class ModuleTeacher(Teacher):
         change = self.fingerprint.change_since(recorded, file)
         if change is None or not self.model.check_code:
             return
-        own_noise = self.take_fingerprint().change_since(asdict(self.fingerprint), file)
+        with ordinary_modes(keep_autocast=True):
+            self._try_out()  # advances the random generators, which a fingerprint restores
+            own_noise = self.take_fingerprint().change_since(asdict(self.fingerprint), file)
         if own_noise is None or change.size > RANDOM_MARGIN * own_noise.size:
             raise UserError(
                 f"{self.name} does not compute what it did when {when} ({change}); restore its forward and condition, "
