@@ -199,7 +199,11 @@ def test_a_module_with_random_numbers_of_its_own_resumes_until_it_changes(tmp_pa
     torch.rand(1)
     distill(teacher, tmp_path, generator_steps=3)
     with pytest.raises(UserError, match=CHANGED):
-        distill(images(forward=lambda net, x, t, cond: 100 + torch.randn_like(x) + net(x, t, cond)), tmp_path)
+        distill(
+            images(forward=lambda net, x, t, cond: 100 + torch.randn_like(x) + net(x, t, cond)),
+            tmp_path,
+            generator_steps=3,
+        )
 
 
 def test_a_run_without_a_fingerprint_resumes_and_gets_one(run):
