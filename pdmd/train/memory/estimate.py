@@ -324,7 +324,7 @@ def pinned_bytes(size: Size, config: Config, processes: int) -> float:
     block_input = samples * size.block_inputs / size.blocks * bytes_per_weight(config)
     pinned_input = _power_of_two(block_input)
     if config.checkpointing:
-        pinned = (size.blocks + INPUTS_OUTSIDE_BLOCKS) * pinned_input
+        pinned: float = (size.blocks + INPUTS_OUTSIDE_BLOCKS) * pinned_input
         if size.level_bytes:
             pinned += _power_of_two(MODULATIONS * block_input)
     else:  # most activations are rounded as a block's input is, and the passes save the weights too
