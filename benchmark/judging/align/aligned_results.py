@@ -148,9 +148,10 @@ class AlignedResults:
     @cached_property
     def paired_seeds(self) -> dict[str, list[tuple[str, str]]]:
         """The base's seed and the student's seed of each pair, by prompt id. Unreadable samples count too."""
+        listed = self.ledger.listed_prompts
         partners: dict[str, dict[str, str]] = {}
         for entry in self.ledger.entries:
-            if entry.base and entry.student and entry.cause is not ledger.Cause.NOT_LISTED:
+            if entry.base and entry.student and entry.prompt in listed:
                 partners.setdefault(entry.prompt, {}).setdefault(entry.base["seed"], entry.student["seed"])
         return {prompt: list(by_seed.items()) for prompt, by_seed in partners.items()}
 
