@@ -404,7 +404,7 @@ def test_undecided_is_one_word_for_people_and_programs(tmp_path) -> None:
     code, text = run("compare", old, new, *options)
     assert code == 1
     assert text.startswith("motion: b against a: undecided: its motion is uncertain (91 % kept); 9 prompts")
-    assert re.search("What to do: .* more prompts", " ".join(text.split()))
+    assert re.search("What to do: .* at least 20 prompts", " ".join(text.split()))
     assert run("compare", old, new, "--allow-undecided")[0] == 0
     assert "undecided" in said[0].read_text().splitlines()[0]
     assert "undecided" in ET.fromstring(said[1].read_bytes()).find(".//skipped[@message]/..").find("skipped").get(
