@@ -11,6 +11,7 @@ nox -s long             those of ten seconds to a minute or two
 nox -s faults           those of kills, damaged files and simulated GPUs, with the matrix of GPU settings
 nox -s slow             the minutes-long ones; `nox -s slow -- -m "slow and not hours"` leaves out whole trainings
 nox -s weights          download the makers' weights for the paper's four metrics, and test the metrics with them
+nox -s comfyui -- DIR   run each model's exported workflow in the checkout of ComfyUI in DIR
 nox -s lowest           tests with the lowest versions that pyproject.toml allows; `-- --quick` is .ci/run's part
 nox -s newest           the same tests with the newest versions that there are
 nox -s lint             ruff, mypy, layers of imports, workflows
@@ -102,6 +103,9 @@ VERSIONS += ["tests/benchmark/metrics/test_references.py", "tests/train/test_tra
 QUICK_VERSIONS = ["tests/libraries", "tests/media", "tests/method", "tests/benchmark/same_seed/test_same_seed.py"]
 QUICK_VERSIONS += ["tests/io/test_downloads.py"]  # the hub's lowest version has another HTTP client
 QUICK_VERSIONS += [f"tests/teachers/test_{name}.py" for name in ("families", "lora")]
+#: What ComfyUI needs besides pdmd's libraries, without its window and its templates.
+COMFYUI_NEEDS = ["aiohttp", "alembic", "blake3", "comfy-aimdo", "comfy-kitchen", "einops", "kornia", "torchsde"]
+COMFYUI_NEEDS += ["pydantic-settings", "sentencepiece", "simpleeval", "sqlalchemy"]
 
 
 def install(session: nox.Session, extra: str = "[dev]") -> None:
@@ -241,6 +245,21 @@ def weights(session: nox.Session) -> None:
     env = ENV | {"PDMD_TEST_WEIGHTS": str(folder), "PDMD_NO_SKIPS": "1"}
     which = ["-m", "trained_weights"] if has_decord() else ["-m", "trained_weights", "-k", "not vbench"]
     session.run("pytest", "-rs", *which, *session.posargs, env=env)
+
+
+@nox.session
+def comfyui(session: nox.Session) -> None:
+    """Run each model's exported workflow in ComfyUI, on a CPU, and renew the stored list of its names for layers.
+
+    The first argument is a checkout of ComfyUI. Further arguments go to pytest.
+    """
+    checkout = Path(session.invoked_from, *session.posargs[:1])
+    if not (checkout / "comfyui_version.py").is_file():
+        session.error(f"{checkout} is no checkout of ComfyUI; name one: nox -s comfyui -- DIR")
+    install(session)
+    session.install("-c", str(checkout / "requirements.txt"), "-c", "constraints.txt", *COMFYUI_NEEDS)
+    env = ENV | {"PDMD_COMFYUI": str(checkout)}
+    session.run("pytest", "--capture=no", "tests/comfyui/check_workflows.py", *session.posargs[1:], env=env)
 
 
 def try_versions(session: nox.Session, versions: list[str], tests: list[str]) -> None:

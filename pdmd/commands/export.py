@@ -36,8 +36,8 @@ def export(
     dtype: Annotated[
         str,
         typer.Option(
-            help="The precision of the merged weights: float32 or bfloat16. Choose bfloat16 if the model will run in "
-            "bfloat16, because pdmd rounds in a way that preserves the effect of a small LoRA."
+            help="The precision of the weights: float32, or bfloat16 for files of half the size. Choose bfloat16 for a "
+            "pipeline that will run in bfloat16, because pdmd rounds in a way that preserves a small LoRA."
         ),
     ] = "float32",
     teacher: Annotated[str | None, typer.Option(metavar="FOLDER", help=shared.MOVED_TEACHER)] = None,

@@ -26,6 +26,7 @@ ONLY_ONCE = {
     "--base": "run a command for each base",
     "--suite": "run a command for each suite",
 }
+TWO_SCALES = """to give each of Wan2.2's transformers a scale, write "guidance": [3.5, 1] into a pdmd.json"""
 
 
 @dataclass(frozen=True)
@@ -131,6 +132,8 @@ def _setting(key: str, text: str) -> Any:
 def _remedy(occurrences: Sequence[Occurrence]) -> str:
     """Return what to type instead of these occurrences of one option or setting."""
     last = occurrences[-1]
+    if last.option == "--guidance":
+        return f"give only one, or {TWO_SCALES}"
     if last.option != SET or last.key not in JOINED_SETTINGS or not _setting(last.key, last.value):
         return "give only the one that you mean"
     items = []

@@ -159,7 +159,7 @@ def sample(
         job = PromptJob(prompts, out or Path("samples"), seed or (), frames, image or ())
         check_prompts(job, outline)
     elif outline:
-        _checked_output_path(outline, prompt, image, frames, len(seeds), out)  # only for its errors
+        _checked_output_path(outline, source, prompt, image, frames, len(seeds), out)  # only for its errors
     compute = compute_in(device, dtype or (module.dtype if module else None))
 
     # 3. Load the model.
@@ -178,7 +178,7 @@ def sample(
         assert isinstance(loaded, Sampler)
         _report(loaded, _write_array(loaded, prompt, seeds, frames, out or Path("sample.npy")))
         return
-    path = _checked_output_path(loaded, prompt, image, frames, len(seeds), out)
+    path = _checked_output_path(loaded, source, prompt, image, frames, len(seeds), out)
     images = [_read_references(image)] * len(seeds) if image else None
     if source.takes_prompts:
         for warning in unread_text(loaded, [("--prompt", prompt)]):  # such as words beyond the token limit
@@ -200,7 +200,7 @@ def sample(
                 loaded.progress = add_bar(bars, f"sampling {loaded.name}, step")
             pixels = loaded.generate([prompt] * len(seeds), seeds, frames, images)
         # If the model is a Python function, the length of its samples is only known now.
-        path = _checked_output_path(loaded, prompt, image, pixels.shape[1], len(seeds), out)
+        path = _checked_output_path(loaded, source, prompt, image, pixels.shape[1], len(seeds), out)
         _write_samples(loaded, pixels, len(seeds), path)
     _report(loaded, path)
 
@@ -331,7 +331,13 @@ def _lora_strength(strengths: list[float], files: int) -> Strength:
 
 
 def _checked_output_path(
-    model: Outline | Model, prompt: str, image: list[Path] | None, frames: int | None, samples: int, out: Path | None
+    model: Outline | Model,
+    source: ModelSource,
+    prompt: str,
+    image: list[Path] | None,
+    frames: int | None,
+    samples: int,
+    out: Path | None,
 ) -> Path:
     """Check that the model takes this prompt and image, and return the file for its samples. That is `out`, or by
     default sample.png or sample.mp4.
@@ -343,6 +349,8 @@ def _checked_output_path(
     if model.first_frames != bool(image):
         needs = "needs a first frame: give --image FILE" if model.first_frames else "takes no --image"
         advice = TI2V_ADVICE if image and model.domain == "open" and model.frames != 1 else ""
+        if advice and source.without_alias.student:
+            advice = ", because it was trained without images; distil an image-to-video teacher"
         raise UserError(f"model {model.name} {needs}{advice}")
     domain_of(model.domain).check_prompts([prompt], "--prompt")
     length = frames or model.frames  # 0 if the length is unknown until the model has made its samples

@@ -7,7 +7,17 @@ A help text may end with its default in brackets, after two spaces. help.py prin
 from pathlib import Path
 from typing import Annotated
 
-from typer import Option
+from typer import BadParameter, Option
+
+from pdmd.commands.repeats import TWO_SCALES
+
+
+def _one_scale(text: str) -> float:
+    try:
+        return float(text)
+    except ValueError:
+        raise BadParameter(f"{text!r} is not a valid number" + (f"; {TWO_SCALES}" if "," in text else "")) from None
+
 
 DEVICES = "cpu, cuda, a particular GPU such as cuda:1, or the untested mps (Apple) and xpu (Intel)"
 DEVICE = f"Where the networks run: {DEVICES}."
@@ -32,7 +42,7 @@ Shift = Annotated[float | None, Option(metavar="X", help=SHIFT)]
 Timesteps = Annotated[str | None, Option(metavar="T,T,...", help=TIMESTEPS)]
 Height = Annotated[int | None, Option(metavar="N", help=HEIGHT)]
 Width = Annotated[int | None, Option(metavar="N", help=WIDTH)]
-Guidance = Annotated[float | None, Option(metavar="X", help=GUIDANCE)]
+Guidance = Annotated[float | None, Option(metavar="X", help=GUIDANCE, parser=_one_scale)]
 NegativePrompt = Annotated[str | None, Option(metavar="TEXT", help=NEGATIVE_PROMPT)]
 
 # How samples are measured and judged, in `pdmd bench` and `pdmd compare`.

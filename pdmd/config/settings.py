@@ -63,8 +63,9 @@ class Config:
     teacher_lora: str = ""
     #: The scale of the LoRAs in `teacher_lora`. It multiplies each file's own alpha / rank.
     teacher_lora_strength: float = 1.0
-    #: Start the student from a run, a checkpoint, a student or LoRA files, such as `runs/wan`. The optimiser and the
-    #: critic start anew. A whole pipeline or a fully fine-tuned student needs `student=full`.
+    #: Start the student from a run, a checkpoint, a student or LoRA files, such as `runs/wan`. Several files are
+    #: combined as for `--lora`. The optimiser and the critic start anew. A whole pipeline or a fully fine-tuned student
+    #: needs `student=full`.
     start_from: str = ""
     #: The seed of all random numbers in training. Repeat a run with other seeds to see how much its outcome varies.
     seed: Annotated[int, Range(0, 2**62)] = 0

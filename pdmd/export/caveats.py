@@ -7,9 +7,14 @@ refused unless the user has stated its format. There is one function for each fo
 from pdmd.errors import UserError, note
 from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.sources.model_files import StudentFile
-from pdmd.teachers.students.comfyui import has_workflow, left_out_by_comfyui, published_files
+from pdmd.teachers.students.comfyui import comfyui_support, published_files
 from pdmd.teachers.students.model_card import holds_all_experts, stated_name
-from pdmd.teachers.students.other_programs import NO_LIGHTX2V, has_one_expert_per_transformer, obstacle_in_diffusers
+from pdmd.teachers.students.other_programs import (
+    NO_LIGHTX2V,
+    has_one_expert_per_transformer,
+    is_in_lightx2v,
+    obstacle_in_diffusers,
+)
 
 #: The way that works for every student.
 USE_THE_CARD = "sample it with the program in the model card, README.md"
@@ -21,10 +26,9 @@ def announce_lora(teacher: PipelineTeacher, student: StudentFile) -> None:
     if obstacle := obstacle_in_diffusers(teacher, student, student.lora.on):
         way = "--format diffusers merges them into the model" if holds_all_experts(teacher, student) else USE_THE_CARD
         note(f"diffusers cannot use these files, because {obstacle}; {way}")
-    if has_workflow(teacher, student):
-        _announce_comfyui(teacher, stated_name(student.teacher))
-        if teacher.in_lightx2v and not has_one_expert_per_transformer(teacher, student.lora.on):
-            note(NO_LIGHTX2V)
+    _announce_comfyui(teacher, student)
+    if is_in_lightx2v(teacher, student) and not has_one_expert_per_transformer(teacher, student.lora.on):
+        note(NO_LIGHTX2V)
     _announce_fine_tune(student)
 
 
@@ -54,11 +58,12 @@ def _check_extra_experts(pipeline: str, student: StudentFile, format_is_stated: 
     raise UserError(f"{problem}; add {as_lora}--format diffusers for a folder that needs the program in its model card")
 
 
-def _announce_comfyui(teacher: PipelineTeacher, base_name: str) -> None:
-    if any("fp8" in file for file in published_files(base_name)):
+def _announce_comfyui(teacher: PipelineTeacher, student: StudentFile) -> None:
+    support = comfyui_support(teacher, student)
+    if support.obstacle:
+        note(f"{support.caveat}; {USE_THE_CARD}")
+    elif any("fp8" in file for file in published_files(stated_name(student.teacher))):
         note('comfyui.json loads the base in FP8; for the precision of training, choose a 16-bit file in "Base model"')
-    if left_out := left_out_by_comfyui(teacher):
-        note(f"ComfyUI would leave out what teacher_lora changes in {left_out}; {USE_THE_CARD}")
 
 
 def _announce_fine_tune(student: StudentFile) -> None:

@@ -143,7 +143,7 @@ def _prepare_pipeline(spec: ModelSpec, form: str, format_is_stated: bool) -> Exp
     from pdmd.export.lora import as_lora
     from pdmd.export.pipeline import as_pipeline
 
-    return as_lora(source) if form == "lora" else as_pipeline(spec, format_is_stated)
+    return as_lora(source, spec.compute.dtype) if form == "lora" else as_pipeline(spec, format_is_stated)
 
 
 #: The function that prepares the export, for each kind of student.
@@ -173,22 +173,27 @@ def not_a_pipeline(name: str) -> UserError:
 def find_measured(source: ModelSource, path: Path, measured: Sequence[Mapping[str, Any]]) -> int:
     """Return which of the models in the benchmark result at `path` is the student `source`, as an index.
 
-    `measured` has the "identity" of each of these models, which is the dict that the result records about it. The first
-    model is chosen whose identity has the student's sha256, or no sha256 at all. Raises UserError if there is none.
+    `measured` has the "identity" of each of these models, which is the dict that the result records about it. The
+    student's has its sha256, and no further LoRA. Raises UserError if there is none.
     """
     files = source.downloaded().files
     for index, identity in enumerate(measured):
-        sha256 = identity.get("sha256")
-        if not sha256 or files.has_sha256(sha256):
+        is_changed = identity.get("added_lora") or identity.get("changed_in_memory")
+        if _has_weights(files, identity) and not is_changed:
             return index
     if earlier := _measured_earlier_student(files.path, measured):
         advice = f"the run has been trained further since, so benchmark it again, or export {earlier}"
     else:
-        advice = "their weights differ, so run pdmd bench on this student, or leave out --result"
+        advice = "it does not record the same weights, so run pdmd bench on this student, or leave out --result"
     raise UserError(
         f"--result {path}: it measured another model, {measured[0].get('name')}, not the student in {source.name}; "
         f"{advice}"
     )
+
+
+def _has_weights(files: PipelineFolder, identity: Mapping[str, Any]) -> bool:
+    """Return whether a measured model has these weights. A folder of samples or a function records none."""
+    return bool(identity.get("sha256")) and files.has_sha256(identity["sha256"])
 
 
 def _measured_earlier_student(student: Path, measured: Sequence[Mapping[str, Any]]) -> Path | None:
@@ -198,6 +203,6 @@ def _measured_earlier_student(student: Path, measured: Sequence[Mapping[str, Any
     for folder in sorted(student.parent.glob(f"{STUDENT}-[0-9]*")):
         with suppress(UserError, OSError):  # a damaged folder is no use as advice
             files = PipelineFolder.read(folder)
-            if any(files.has_sha256(identity["sha256"]) for identity in measured):
+            if any(_has_weights(files, identity) for identity in measured):
                 return folder
     return None

@@ -5,6 +5,8 @@ Besides low-rank factors, a file may hold dense differences of other parameters,
 
 from pathlib import Path
 
+import torch
+
 from pdmd.export.caveats import announce_lora
 from pdmd.export.stored import Export, base_of, read_changes
 from pdmd.teachers.sources.model_files import read_student
@@ -17,8 +19,8 @@ from pdmd.teachers.students.pipeline_students import save_lora
 COPIES = 4
 
 
-def as_lora(source: ModelSource) -> Export:
-    """Prepare the export of a student's LoRA files, and name the programs that will not be able to use them.
+def as_lora(source: ModelSource, dtype: str = "float32") -> Export:
+    """Prepare the export of a student's LoRA files in `dtype`, and name the programs that will not be able to use them.
 
     Usually only the base model's configuration files are needed. If the base has moved and the user has said where to,
     its weights are checked too, to verify that it is the same model. Raises UserError if the base is gone.
@@ -33,7 +35,7 @@ def as_lora(source: ModelSource) -> Export:
     announce_lora(base, student)
 
     def write(to: Path) -> None:
-        save_lora(base, public_name(base.spec), changes, base_indices, student, to)
+        save_lora(base, public_name(base.spec), changes, base_indices, student, to, dtype=getattr(torch, dtype))
         remember_teacher(student.teacher, base.spec)
         _write_for_peft(to)
 

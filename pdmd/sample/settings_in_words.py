@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from pdmd.teachers.interface import Guidance
-from pdmd.teachers.sources.lora_files import short_name
+from pdmd.teachers.sources.lora_files import is_on_disk, short_name
 from pdmd.teachers.sources.sampling import (
     SPACING_OPTIONS,
     Origin,
@@ -193,7 +193,8 @@ def _phrase(setting: Setting) -> str:
         case "grid":
             return f"noise levels {numbers_in_words([round(t, 2) for t in value])}"
         case "lora":
-            return f"LoRA {short_name(value)}"
+            is_of_pair = value.endswith("_noise_model.safetensors")  # its folder may be the LoRA's name, or "Downloads"
+            return f"LoRA {short_name(value)}" + ("/*_noise_model" if is_of_pair and is_on_disk(value) else "")
         case "lora_strength":
             return f"LoRA strength {numbers_in_words(value)}"
     value_in_words = repr(value) if isinstance(value, str) else numbers_in_words(value)

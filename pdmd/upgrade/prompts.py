@@ -77,8 +77,15 @@ def _earlier_rows(path: Path, filter_lines: LineFilter) -> list[Row]:
     selects the lines of a text file that are prompts.
     """
     if path.is_dir():
-        return folder_rows(path, recursive=False, lists=False)
+        return folder_rows(path, recursive=False, lists=False, skip_file_lists=False)
     return raw_rows(prompt_content(path), str(path), filter_lines, titles=False)
+
+
+def _as_in_0_19(path: Path) -> list[Row]:
+    """Read as the versions up to 0.19.0 did. In a folder, they took a data set's list of its files for prompts too."""
+    if not path.is_dir():
+        return read_rows(path)
+    return clean_prompts(folder_rows(path, skip_file_lists=False), str(path), None)
 
 
 def _as_in_0_15(path: Path) -> list[Row]:
@@ -130,4 +137,4 @@ def _with_only_image(rows: Sequence[Row]) -> list[Row]:
 
 
 #: The readers from the newest to the oldest. Up to 0.17.0, a run took all of today's rows, whatever its `prompt_count`.
-READINGS = (read_rows, _as_in_0_15, _as_in_second_0_3, _as_in_0_3, _as_in_0_2, _with_comments, _all_lines)
+READINGS = (read_rows, _as_in_0_19, _as_in_0_15, _as_in_second_0_3, _as_in_0_3, _as_in_0_2, _with_comments, _all_lines)

@@ -46,9 +46,11 @@ def test_the_programs_make_pdmds_own_sample(tiny, tmp_path, monkeypatch):
     for program, model in (with_loras, student), (with_style, styled), (whole, student):
         for old, new in for_tiny_model.items():
             program = program.replace(old, new)
-        with watched(WanPipeline) as sample:
-            exec(program, {})
-        assert difference(model, sample) < 1e-4
+        names: dict = {}
+        for code in program, program[program.index("output = pipe(") :]:  # the call is repeated
+            with watched(WanPipeline) as sample:
+                exec(code, names)
+            assert difference(model, sample) < 1e-4
 
     exec(documented_code("docs/api.md", "student = pdmd.load_student").replace("cuda", "cpu"), {})
     assert len(read_video(Path("clip.mp4")).frames) == student.teacher.frames
@@ -62,9 +64,10 @@ def check_table_of_nodes(workflow: dict) -> None:
     assert rows
     node_class = ""
     for row in rows:
-        first_cell, names, *cells = (cell.strip() for cell in row.split("|")[1:-1])
+        first_cell, name, *cells = (cell.strip() for cell in row.split("|")[1:-1])
         node_class = first_cell or node_class
         nodes = [node["inputs"] for node in workflow.values() if node["class_type"] == node_class]
+        if len(nodes) == 1:  # both experts share it
+            nodes *= 2
         for inputs, cell in zip(nodes, cells, strict=True):
-            for name, text in zip(names.split(", "), cell.split(", "), strict=True):
-                assert inputs[name] == (pytest.approx(int(text)) if text.isdigit() else text), name
+            assert str(inputs[name]).lower().removesuffix(".0") == cell, name

@@ -313,9 +313,10 @@ def test_a_run_starts_from_one_lora_file_for_all_experts_or_from_one_for_each(si
         return [change_of(net, scale=3) for net in experts]
 
     torch.testing.assert_close(start(",".join(files)), simple.changes, rtol=0, atol=1e-8)
-    torch.testing.assert_close(start(files[1]), [simple.changes[1]] * 2, rtol=0, atol=1e-8)
+    with pytest.raises(UserError, match="one file for each expert"):
+        start(files[1])
     with pytest.raises(UserError, match="student_rank=2"):
-        start(files[0], rank=1)
+        start(",".join(files), rank=1)
     with pytest.raises(UserError, match="--student full"):
         start(tuned.lora["lora"][0], rank=8)
     with pytest.raises(UserError, match="teacher_lora"):

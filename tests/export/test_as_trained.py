@@ -10,7 +10,7 @@ import pytest
 import torch
 from diffusers.loaders.single_file_utils import convert_wan_transformer_to_diffusers
 from PIL import Image
-from safetensors.torch import load_file, save_file
+from safetensors.torch import load_file
 
 from pdmd.export.formats import export
 from pdmd.flow import time_grid
@@ -139,14 +139,6 @@ def test_readmes_student_gets_no_warning_and_a_note_on_the_teachers_lora(wan_fol
     assert "warning" not in screen
     for text in screen, (out / "README.md").read_text():
         assert any(file.name in line and "again" in line for line in text.splitlines())
-
-
-def test_what_comfyui_leaves_out_of_the_teachers_lora_is_named(wan_folder, tmp_path, capsys):
-    base, file = shutil.copytree(wan_folder, tmp_path / WAN), tmp_path / "mine.safetensors"
-    table = load_teacher(str(base)).experts[0].scale_shift_table
-    save_file({"scale_shift_table.diff": torch.ones_like(table)}, file)
-    export(str(student_of(base, tmp_path / "student", lora=[str(file)])), tmp_path / "out", "lora")
-    assert any("ComfyUI" in line and "tables" in line for line in lines(capsys, "note"))
 
 
 def test_qwen_image_is_not_loaded_in_fp8_without_scales(tiny, tmp_path):

@@ -35,7 +35,9 @@ from pdmd.teachers.sources.find import find_model
 from pdmd.teachers.sources.model_files import BOUNDARY_MARGIN, StudentFile, read_student
 from pdmd.teachers.spec import ModelSpec
 from pdmd.teachers.students import pipeline_students
-from pdmd.teachers.students.comfyui import workflow
+from pdmd.teachers.students.comfyui import comfyui_support
+from pdmd.teachers.students.comfyui_models import comfyui_model
+from pdmd.teachers.students.comfyui_workflow import workflow
 from pdmd.teachers.students.other_programs import other_programs
 from tests.released.store import module_teacher
 from tests.support import tiny_pipelines
@@ -65,7 +67,7 @@ def ours(spec: Path) -> tuple[Tensor, object]:
 
 def by_its_card(folder: Path, base: Path, teacher, count: int = 2) -> Tensor:
     """Latents of the first `count` PROMPTS by the example in a model card, on the CPU, in float32, from the noise of
-    pdmd's own."""
+    pdmd's own. A second call must give the same."""
     code = (folder / "README.md").read_text().partition("or newer:\n")[2]
     code = textwrap.dedent(re.split("###|The scheduler", code)[0])
     code = re.sub(r"\n.*(pipe\()((?:image|prompt).*\))\.(frames|images)\[0\].*", r"\nmade = \1**MORE, \2", code)
@@ -73,7 +75,10 @@ def by_its_card(folder: Path, base: Path, teacher, count: int = 2) -> Tensor:
     made = {"BASE": base, "FOLDER": folder, "PROMPT": PROMPTS[:count], "MORE": noised}
     made["IMAGE"] = Image.fromarray(tiny_pipelines.images(PROMPTS)[0])
     exec(code.replace("cuda", "cpu").replace("bfloat16", "float32"), made)
-    return made["made"][0]
+    first = made["made"][0]
+    exec(next(line for line in code.splitlines() if line.startswith("made = ")), made)
+    torch.testing.assert_close(made["made"][0], first)
+    return first
 
 
 @pytest.mark.parametrize(
@@ -130,21 +135,17 @@ def test_the_scheduler_gives_exactly_the_training_grid(wan_folder, shift):
 
 
 def test_comfyui_and_lightx2v_get_the_students_noise_levels(student):
-    """By the formulas of their sources, which ComfyUI itself was seen to follow; each expert makes its own steps."""
+    """Each expert makes its own steps. LightX2V's levels are computed by the formula in its source."""
     run = student("wan2.2", 2)
     grid = pytest.approx(read_student(run).grid)
     nodes = json.loads((run / "comfyui.json").read_text())
-    samplers = [node["inputs"] for node in nodes.values() if node["class_type"] == "KSamplerAdvanced"]
-    words = ("add_noise", "start_at_step", "end_at_step", "return_with_leftover_noise")
-    assert [[sampler[word] for word in words] for sampler in samplers] == [
-        ["enable", 0, 2, "enable"],
-        ["disable", 2, 4, "disable"],
-    ]
+    samplers = [node["inputs"] for node in nodes.values() if node["class_type"] == "SamplerCustom"]
+    assert [sampler["add_noise"] for sampler in samplers] == [True, False]
     for k, sampler in enumerate(samplers):
-        shifted = nodes[sampler["model"][0]]["inputs"]
-        assert nodes[shifted["model"][0]]["inputs"]["lora_name"] == f"expert_{k + 1}_comfyui.safetensors"
-        assert time_grid(sampler["steps"], shifted["shift"]) == grid
-        assert (sampler["sampler_name"], sampler["scheduler"], sampler["cfg"]) == ("euler", "simple", 1)
+        assert nodes[sampler["model"][0]]["inputs"]["lora_name"] == f"expert_{k + 1}_comfyui.safetensors"
+        sigmas = nodes[sampler["sigmas"][0]]["inputs"]["sigmas"].split(",")
+        assert list(map(float, sigmas)) == pytest.approx(read_student(run).grid[2 * k : 2 * k + 3])
+        assert (nodes[sampler["sampler"][0]]["inputs"]["sampler_name"], sampler["cfg"]) == ("euler", 1)
     about = json.loads((run / "lightx2v.json").read_text())
     before = torch.tensor([*about["denoising_step_list"], 0]) / 1000
     assert shift_time(before, about["sample_shift"]).tolist() == grid
@@ -164,8 +165,9 @@ def test_the_export_says_why_it_has_nothing_for_lightx2v(student, tmp_path, caps
 def test_in_comfyui_the_second_expert_gets_the_first_frame_again(tiny):
     """TI2V-5B needs it without noise, and a sampler that stops halfway leaves noise on it."""
     teacher = load_teacher(str(tiny("wan2.2-5b-i2v")))
-    nodes = workflow(teacher, "base", StudentFile(list(time_grid(4, 5.0)), [0, 0, 1, 1], {}), [0, 0])
-    first, second = (node["inputs"] for node in nodes.values() if node["class_type"] == "KSamplerAdvanced")
+    student = StudentFile(list(time_grid(4, 5.0)), [0, 0, 1, 1], {})
+    nodes = workflow(comfyui_model(teacher), teacher, "base", student, [0, 0])
+    first, second = (node["inputs"] for node in nodes.values() if node["class_type"] == "SamplerCustom")
     again = nodes[second["latent_image"][0]]["inputs"]
     assert nodes[again["source"][0]]["inputs"]["samples"] == first["latent_image"]
     assert nodes[again["destination"][0]]["inputs"] == first
@@ -176,7 +178,8 @@ def test_other_programs_get_the_students_size_and_transformers(tiny, name):
     """ComfyUI and LightX2V would sample any size without a word."""
     teacher, size = load_teacher(str(tiny(name))), tiny_pipelines.size_of(name)
     on = [0, len(teacher.experts) - 1]
-    files, _ = other_programs(teacher, StudentFile(list(time_grid(4, 5.0)), [0, 1, 1, 1], {"name": "base"}), on)
+    student = StudentFile(list(time_grid(4, 5.0)), [0, 1, 1, 1], {"name": "base"})
+    files, _ = other_programs(teacher, student, on, comfyui_support(teacher, student))
     nodes = files["comfyui.json"]
     by_title = {node["_meta"]["title"]: node["inputs"] for node in nodes.values()}
     assert {key: by_title["Size"][key] for key in size} == size

@@ -184,3 +184,12 @@ def test_a_student_of_pans_draws_the_same_picture(stored):
 def test_a_result_that_stopped_early_keeps_its_round(stored, cli, capsys):
     assert cli("compare", stored / "early/pans", stored / "early/pans-run") == 1
     assert "FAILED after 16 of 20 prompts" in capsys.readouterr().out
+
+
+def test_a_lora_student_gets_todays_files_for_comfyui(stored, cli):
+    assert cli("export", "lora", "now", "--format=lora") == 0
+    nodes = content(stored / "now/comfyui.json").values()
+    sigmas = [node["inputs"]["sigmas"].split(",") for node in nodes if node["class_type"] == "ManualSigmas"]
+    first_levels = [float(sigma) for levels in sigmas for sigma in levels[:-1]]
+    assert first_levels == pytest.approx(content(stored / "lora/student.json")["grid"][:-1])
+    assert (stored / "now/expert_1_comfyui.safetensors").is_file()

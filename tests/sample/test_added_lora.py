@@ -58,7 +58,10 @@ def by_its_card(folder: Path, base: Path, teacher, files: list[str]) -> torch.Te
     more = {"latents": stock_noise(teacher, noise(teacher, [3], teacher.frames)), "output_type": "latent"}
     names = {"BASE": base, "FOLDER": folder, "PROMPT": PROMPT, "MORE": more, "LORA": files[0], "LORA_2": files[-1]}
     exec(code.replace("cuda", "cpu").replace("bfloat16", "float32"), names)
-    return names["result"][0]
+    first = names["result"][0]
+    exec(next(line for line in code.splitlines() if line.startswith("result = ")), names)
+    torch.testing.assert_close(names["result"][0], first)  # a second call gives the same
+    return first
 
 
 @pytest.mark.integration

@@ -115,10 +115,16 @@ def card_code(folder: Path) -> str | None:
 
 
 def run_card(folder: Path, base: Path | str, kind: Any) -> StockSample:
+    """Run a model card's program, and then its last line again, which must give the same sample."""
     names = {"FOLDER": str(folder), "BASE": str(base), "PROMPT": PROMPTS[0], "IMAGE": Image.fromarray(picture(0))}
-    with watched(kind) as sample:
-        exec(str(card_code(folder)), names)
-    return sample
+    code = str(card_code(folder))
+    with watched(kind) as first:
+        exec(code, names)
+    first_latent = first.latents[-1]
+    with watched(kind) as second:
+        exec(code.splitlines()[-1], names)
+    torch.testing.assert_close(second.latents[-1], first_latent)
+    return second
 
 
 def difference(student: Sampler, stock: StockSample) -> float:

@@ -127,7 +127,7 @@ def test_a_lora_of_a_compiled_or_distributed_model_is_merged(wan_folder, tmp_pat
 
 
 def test_a_student_has_every_change_of_its_teacher(wan_folder, tmp_path):
-    """Also those of whole parameters, in its own files and in ComfyUI's names."""
+    """Also those of whole parameters, in its own files and in Wan's names."""
     folder, g = wan_folder, torch.Generator().manual_seed(0)
     own = load_teacher(str(folder)).experts[0].state_dict()
     changes = {name: 0.1 * torch.randn(x.shape, generator=g) for name, x in own.items()}
@@ -143,8 +143,8 @@ def test_a_student_has_every_change_of_its_teacher(wan_folder, tmp_path):
     expected = velocity(teacher, net)
     student = load_model(str(export(str(tmp_path / "student"), tmp_path / "lora", "lora")))
     torch.testing.assert_close(velocity(student.teacher, student.experts[0]), expected, rtol=0, atol=1e-4)
-    assert "It leaves out what the teacher's own LoRA changes" in (tmp_path / "lora" / "README.md").read_text()
-    merged = load_teacher(str(folder), lora=[str(tmp_path / "lora" / "expert_1_comfyui.safetensors")])
+    assert "leave out what the teacher's own LoRA changes" in (tmp_path / "lora" / "README.md").read_text()
+    merged = load_teacher(str(folder), lora=[str(tmp_path / "lora" / "expert_1_diffsynth.safetensors")])
     torch.testing.assert_close(velocity(merged, merged.experts[0]), expected, rtol=0, atol=1e-4)
 
 

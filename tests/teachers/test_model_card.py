@@ -101,6 +101,13 @@ def test_metrics_of_another_model_are_refused(private, tmp_path, refused, cli) -
     assert cli("export", folder, tmp_path / "out", "--result", tmp_path / "mine.json") == 0
     assert "| mine | 3 of 3 |" in (tmp_path / "out" / "README.md").read_text()
 
+    # A folder of samples records no weights, and a further LoRA makes another model.
+    styled = {"sha256": PipelineFolder.read(folder).sha256, "added_lora": {"files": {"ink.safetensors": "0" * 64}}}
+    for name, identity in ("clips", {}), ("styled", styled):
+        measured = schema.Result(1, "motion", name, {"model": {"name": name} | identity}, {}, 3, (metric,), (), {})
+        schema.save(measured, tmp_path / f"{name}.json")
+        assert f"another model, {name}" in refused("export", folder, "more", "--result", tmp_path / f"{name}.json")
+
     earlier = folder.rename(tmp_path / "student-000006")  # as when a run is extended
     student(private, HUB_ID, folder, "lora")
     assert f"or export {earlier}" in refused("export", folder, "later", "--result", tmp_path / "mine.json")

@@ -22,47 +22,12 @@ from pdmd.teachers.load import load_teacher, save_student
 from pdmd.teachers.sources.published import PUBLISHED
 from pdmd.train.memory.sizes import build_encoder
 from tests.support import real_size_pipelines
+from tests.support.original_layouts import FLUX2, WAN, Z_IMAGE, in_original_layout
 from tests.support.single_files import original_checkpoint, renamed
 
 Tensors = dict[str, Tensor]
 
-#: From diffusers' names to those of `wan/modules/model.py` in Wan-Video/Wan2.1, in this order.
-WAN = {
-    r"condition_embedder\.(time|text)_embedder\.linear_1": r"\1_embedding.0",
-    r"condition_embedder\.(time|text)_embedder\.linear_2": r"\1_embedding.2",
-    r"condition_embedder\.time_proj": "time_projection.1",
-    "attn1": "self_attn", "attn2": "cross_attn", r"to_out\.0": "o", "to_([qkv])": r"\1", "norm2": "norm3",
-    r"net\.0\.proj": "0", r"net\.2": "2",
-    "proj_out": "head.head", "^scale_shift_table": "head.modulation", "scale_shift_table": "modulation",
-}  # fmt: skip
-#: The same for `src/flux2/model.py` in black-forest-labs/flux2. Layers that get one name are fused.
-FLUX2 = {
-    "x_embedder": "img_in", "context_embedder": "txt_in", r"time_guidance_embed\.timestep_embedder": "time_in",
-    "linear_1": "in_layer", "linear_2": "out_layer", r"(stream_modulation\w*)\.linear": r"\1.lin",
-    "proj_out": "final_layer.linear", r"norm_out\.linear": "final_layer.adaLN_modulation.1",
-    "single_transformer_blocks": "single_blocks", "transformer_blocks": "double_blocks",
-    r"attn\.to_qkv_mlp_proj": "linear1", r"attn\.to_out\.weight": "linear2.weight",
-    r"(single_blocks\.\d+)\.attn": r"\1",
-    r"attn\.add_[qkv]_proj": "txt_attn.qkv", r"attn\.to_add_out": "txt_attn.proj", r"attn\.norm_added": "txt_attn.norm",
-    r"\.attn\.": ".img_attn.", r"to_[qkv]\.": "qkv.", r"to_out\.0": "proj",
-    r"norm_q\.weight": "norm.query_norm.scale", r"norm_k\.weight": "norm.key_norm.scale",
-    "ff_context": "txt_mlp", r"\.ff\.": ".img_mlp.", "linear_in": "0", "linear_out": "2",
-}  # fmt: skip
-#: The same for Z-Image in ComfyUI: `z_image_to_diffusers` in its `comfy/utils.py`.
-Z_IMAGE = {r"all_(\w+)\.2-1": r"\1", r"to_[qkv]\.": "qkv.", r"to_out\.0": "out", "norm_([qk])": r"\1_norm"}
 ORIGINAL_NAMES = {"wan2.1": WAN, "flux2-klein": FLUX2, "z-image": Z_IMAGE}
-
-
-def in_original_layout(tensors: Tensors, rules: dict[str, str]) -> Tensors:
-    """A transformer's tensors as its makers store them. Fused layers have the order queries, keys, values."""
-    original = Tensors()
-    for name, x in tensors.items():
-        if name == "norm_out.linear.weight":  # FLUX.2 has the shift before the scale
-            scale, shift = x.chunk(2)
-            x = torch.cat([shift, scale])
-        name = renamed(name, rules)
-        original[name] = torch.cat([original[name], x]) if name in original else x
-    return original
 
 
 # Published files
@@ -193,7 +158,7 @@ def test_a_wan_student_is_exported_in_wans_names(wan_folder, tmp_path):
     (tmp_path / "student").mkdir()
     untrained = teacher.network(1.0, Lora("expert_0", 2, 2, 0))
     save_student(teacher, [untrained], (1.0, 0.0), [0], tmp_path / "student")
-    torch.testing.assert_close(load_file(tmp_path / "student" / "expert_1_comfyui.safetensors"), tensors)
+    torch.testing.assert_close(load_file(tmp_path / "student" / "expert_1_diffsynth.safetensors"), tensors)
 
 
 @pytest.mark.parametrize("summed", [(1, 2, 3), (0, 2, 3)], ids=["outputs", "inputs"])

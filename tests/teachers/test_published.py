@@ -13,6 +13,7 @@ from pdmd.teachers import Compute
 from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.families.wan import FOLDER_SHIFT
 from pdmd.teachers.sources.published import PUBLISHED
+from pdmd.teachers.students.comfyui_models import comfyui_model
 from tests.gpu_test.blank import blank_teacher
 from tests.support.simulation.gpu import fake_gpu
 from tests.support.simulation.meter import Meter
@@ -90,4 +91,4 @@ def test_the_shift_of_a_folder_that_somebody_changed_holds():
 
 def test_comfyui_is_asked_for_the_text_encoder_of_the_model():
     for name, file in {"flux.2-klein-base-4b": "qwen_3_4b", "flux.2-klein-base-9b": "qwen_3_8b"}.items():
-        assert teacher_of(name).comfyui.text.startswith(file)
+        assert comfyui_model(teacher_of(name)).text[0].startswith(file)

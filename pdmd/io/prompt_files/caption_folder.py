@@ -4,12 +4,12 @@ Usually the folder is a data set with a caption beside each clip or image, such 
 hold text files alone: each is then one caption, or a list with one prompt per line.
 """
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from pathlib import Path
 
 from pdmd.errors import UserError
 from pdmd.io.files import decode, is_clutter
-from pdmd.io.prompt_files.foreign_prompts import MEDIA
+from pdmd.io.prompt_files.foreign_prompts import MEDIA, are_file_names
 from pdmd.io.prompt_files.prompt_table import Row
 
 CAPTIONS = (".txt", ".caption")  # the endings of captions beside clips or images
@@ -17,13 +17,20 @@ CAPTIONS = (".txt", ".caption")  # the endings of captions beside clips or image
 LIST_LINES = 3
 
 
-def folder_rows(folder: Path, recursive: bool = True, lists: bool = True) -> list[Row]:
+def folder_rows(
+    folder: Path,
+    log: Callable[[str], object] | None = None,
+    recursive: bool = True,
+    lists: bool = True,
+    skip_file_lists: bool = True,
+) -> list[Row]:
     """Return the prompts in a folder and, if `recursive`, in its subfolders.
 
     A row has the prompt's place for messages, and its values: ("cat.txt", {"text": "a cat", "file_name": "/cat.mp4"}).
 
     If any text file has a clip or an image beside it, the text files without one are ignored. With `lists` turned off,
-    no file is read as a list.
+    no file is read as a list. A data set's list of its own files is skipped. `log` gets a message if some clips or
+    images have no caption.
 
     Raises UserError if there is no prompt, or if a file cannot be read.
     """
@@ -32,6 +39,8 @@ def folder_rows(folder: Path, recursive: bool = True, lists: bool = True) -> lis
     text_files = [path for path in files if path.suffix.lower() in CAPTIONS]
     beside_media = [path for path in text_files if path.with_suffix("") in media_by_stem]
     texts = {path: _read(path) for path in beside_media or text_files}
+    if skip_file_lists and not beside_media:
+        texts = {path: text for path, text in texts.items() if not _lists_files(path, text)}
     are_lists = lists and not beside_media and all(_is_list(text) for text in texts.values())
 
     rows: list[Row] = []
@@ -45,7 +54,23 @@ def folder_rows(folder: Path, recursive: bool = True, lists: bool = True) -> lis
             rows.append((str(path), values))
     if not rows:
         raise UserError(f"{folder} has no captions: it needs a .txt file for each clip, or name a file of prompts")
+    if log and beside_media:
+        _report_uncaptioned(media_by_stem, rows, log)
     return rows
+
+
+def _lists_files(path: Path, text: str) -> bool:
+    return are_file_names([row["text"] for _, row in _list_rows(path, text)])
+
+
+def _report_uncaptioned(media_by_stem: dict[Path, Path], rows: list[Row], log: Callable[[str], object]) -> None:
+    """Name the clips and images without a caption. A subfolder without any captions, such as masks/, does not count."""
+    captioned = {Path(row["file_name"]) for _, row in rows}
+    folders = {file.parent for file in captioned}
+    uncaptioned = [stem for stem, file in media_by_stem.items() if file.parent in folders and file not in captioned]
+    if uncaptioned:
+        share = f"{len(uncaptioned):,} of {len(uncaptioned) + len(captioned):,} clips or images"
+        log(f"{share} are left out, because they have no caption; write one in {uncaptioned[0]}.txt, and so on")
 
 
 def _list_rows(path: Path, text: str) -> list[Row]:

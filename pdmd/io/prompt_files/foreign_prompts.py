@@ -6,6 +6,7 @@ People bring prompts from Midjourney, Stable Diffusion web UI and other trainers
 
 import re
 import shlex
+from collections.abc import Sequence
 
 #: Where an option can begin: `--ar`, or `—ar` if a keyboard made one dash of the two.
 OPTION_START = re.compile(r"(?<!\S)(?:--|—)(?=[a-z])", re.IGNORECASE)
@@ -26,6 +27,8 @@ PROMPT_OPTION = re.compile(r"--prompt[\s=]+(.*)", re.DOTALL)
 NOTE = re.compile(r"^\s*(?:Negative prompt:|Steps: \d+, )", re.IGNORECASE | re.MULTILINE)
 #: A command of Stable Diffusion web UI within a prompt, such as <lora:ink:0.8>.
 TAG = re.compile(r"<(?:lora|lyco|hypernet):[^<>]*>", re.IGNORECASE)
+#: What other trainers replace by a LoRA's trigger word or by an image's caption, such as [trigger] in AI Toolkit.
+PLACEHOLDER = re.compile(r"[\[{<]+trigger([ _-]?words?)?[\]}>]+|\[(name|filewords)\]", re.IGNORECASE)
 #: The emphasis of web UIs and of Compel: (red:1.2), ((red)), (red)1.2, (red)++, and [fox:dog:0.5]. A time such as
 #: (at 9:05) and a ratio such as (16:9) do not match. Emphasis is not removed here;
 #: teachers/prompt_text.py looks for it.
@@ -103,6 +106,18 @@ def _first_argument(arguments: str) -> str:
         except ValueError:  # the quotation mark is not closed
             arguments = arguments[1:]
     return re.split(r"\s--(?=[a-z])", arguments, maxsplit=1)[0].strip()
+
+
+def are_file_names(lines: Sequence[str]) -> bool:
+    """Return whether each line is the path of a clip or an image, as in a data set's videos.txt.
+
+    A line with spaces counts only if it has a folder too, since a prompt may end in a name such as IMG_1024.jpg.
+    """
+    for line in lines:
+        is_path = "/" in line or "\\" in line or " " not in line
+        if not (is_path and line.lower().endswith(MEDIA)):
+            return False
+    return bool(lines)
 
 
 def split_name(line: str) -> tuple[str, str] | None:

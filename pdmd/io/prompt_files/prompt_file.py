@@ -20,7 +20,15 @@ from typing import Any
 from pdmd.errors import UserError, first_line
 from pdmd.io.files import decode, parse_json, read_content
 from pdmd.io.prompt_files.caption_folder import folder_rows
-from pdmd.io.prompt_files.foreign_prompts import NAME_AND_CAPTION, NOTE, split_name, split_prompt, split_tags
+from pdmd.io.prompt_files.foreign_prompts import (
+    NAME_AND_CAPTION,
+    NOTE,
+    PLACEHOLDER,
+    are_file_names,
+    split_name,
+    split_prompt,
+    split_tags,
+)
 from pdmd.io.prompt_files.image_columns import is_file_column, unused_columns
 from pdmd.io.prompt_files.prompt_table import (
     PARQUET,
@@ -70,7 +78,7 @@ def read_rows(path: Path, log: Log | None = None, options: Sequence[str] = ()) -
     Raises UserError if there is no prompt or the path cannot be read.
     """
     if path.is_dir():
-        return clean_prompts(folder_rows(path), str(path), log)
+        return clean_prompts(folder_rows(path, log), str(path), log)
     return parse_rows(prompt_content(path), str(path), log, options)
 
 
@@ -252,7 +260,17 @@ def clean_prompts(rows: Iterable[Row], name: str, log: Log | None) -> list[Row]:
         log(f"{name}: LoRA tags are left out of {count(len(first_tags), 'prompt')}: {first_tags[0]}")
     if log and empty_places:
         log(f"{count(len(empty_places), 'row')} without a prompt left out, such as {empty_places[0]}")
+    if log and (problem := placeholder_problem(prompts)):
+        log(problem)
     return prompts
+
+
+def placeholder_problem(rows: Iterable[Row]) -> str:
+    """Return a message on the first placeholder in the prompts, such as [trigger]; empty if there is none."""
+    for where, row in rows:
+        if placeholder := PLACEHOLDER.search(row["text"]):
+            return f"{where}: {placeholder[0]} is another trainer's placeholder; replace it by the words that it means"
+    return ""
 
 
 def without_options(rows: Iterable[Row], name: str, log: Log | None) -> list[Row]:
@@ -306,9 +324,14 @@ def with_file_names(rows: list[Row], name: str, log: Log | None) -> list[Row]:
 
     Comments and notes are dropped. If every line begins with a file's name, as in `cat.png|a cat` or `cat.png, a cat`,
     that name is split off. Several bars count as one, as in `cat.png|||a cat`.
+
+    Raises UserError if the lines are only the names of files.
     """
+    lines = without_notes(rows, name, log)
+    if are_file_names([row["text"] for _, row in lines]):
+        raise UserError(f"{name} lists files such as {lines[0][1]['text']}, and no prompts; name the list of captions")
     captions = []
-    for where, row in without_notes(rows, name, log):
+    for where, row in lines:
         is_split_at_bar = "file_name" in row
         captions.append((where, {**row, "text": row["text"].lstrip("| \t")} if is_split_at_bar else row))
     return split_names_at_other_separators(captions)

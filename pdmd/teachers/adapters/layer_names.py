@@ -85,14 +85,14 @@ class LayerNames:
 
     def _candidates(self, layer: str, part: str, rows: Tensor) -> Iterator[Targets]:
         """Yield the result of each way to translate a layer's name. A way that does not know the name gives {}."""
-        yield self._by_original_name(layer, part)
+        yield self.by_original_name(layer, part)
         for spelling in _spellings(layer):
             for name in (f"{spelling}.{part}", spelling):
                 yield self._by_checkpoint_converter(name, rows)
         yield self._by_lora_converter(f"diffusion_model.{layer}", ("lora_A", "lora_B"), part, rows)
         yield self._by_lora_converter(f"lora_unet_{layer.replace('.', '_')}", ("lora_down", "lora_up"), part, rows)
 
-    def _by_original_name(self, layer: str, part: str) -> Targets:
+    def by_original_name(self, layer: str, part: str) -> Targets:
         """Return the targets according to the tables in original_names.py; empty if they do not have the layer.
 
         The layer's rows are handed out to its targets in order, and each target takes as many rows as it has.

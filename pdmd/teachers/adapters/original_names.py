@@ -1,4 +1,5 @@
-"""The names that layers have in the original code of Stable Diffusion's U-Net, FLUX.1 and Stable Diffusion 3.
+"""The names that layers have in the original code of Stable Diffusion's U-Net, FLUX.1 and Stable Diffusion 3, and
+those of HunyuanVideo in ComfyUI.
 
 Many LoRA files use these names instead of diffusers'. layer_names.py usually asks diffusers' converters to translate a
 layer's name, but the converters for these networks cannot translate a single layer. So their names are listed here.
@@ -66,17 +67,35 @@ SD3_JOINT: Layers = {
     "x_block.attn2.qkv": ("attn2.to_q", "attn2.to_k", "attn2.to_v"), "x_block.attn2.proj": ("attn2.to_out.0",),
     "x_block.attn2.ln_q": ("attn2.norm_q",), "x_block.attn2.ln_k": ("attn2.norm_k",),
 }  # fmt: skip
+HUNYUAN_OUTER: Layers = {name: layers for name, layers in FLUX_OUTER.items() if name not in ("img_in", "txt_in")} | {
+    "img_in.proj": ("x_embedder.proj",),
+    "txt_in.input_embedder": ("context_embedder.proj_in",),
+    "txt_in.t_embedder.in_layer": ("context_embedder.time_text_embed.timestep_embedder.linear_1",),
+    "txt_in.t_embedder.out_layer": ("context_embedder.time_text_embed.timestep_embedder.linear_2",),
+    "txt_in.c_embedder.in_layer": ("context_embedder.time_text_embed.text_embedder.linear_1",),
+    "txt_in.c_embedder.out_layer": ("context_embedder.time_text_embed.text_embedder.linear_2",),
+}
+HUNYUAN_REFINER: Layers = {
+    "adaLN_modulation.1": ("norm_out.linear",), "norm1": ("norm1",), "norm2": ("norm2",),
+    "self_attn.qkv": IMAGE_QKV, "self_attn.proj": ("attn.to_out.0",),
+    "mlp.0": ("ff.net.0.proj",), "mlp.2": ("ff.net.2",),
+}  # fmt: skip
 #: For each list of blocks in a transformer: its original name, diffusers' name, and the layers of one block.
 FLUX_BLOCKS = (
     ("double_blocks", "transformer_blocks", FLUX_DOUBLE),
     ("single_blocks", "single_transformer_blocks", FLUX_SINGLE),
 )
 SD3_BLOCKS = (("joint_blocks", "transformer_blocks", SD3_JOINT),)
+HUNYUAN_BLOCKS = (
+    *FLUX_BLOCKS,
+    ("txt_in.individual_token_refiner.blocks", "context_embedder.token_refiner.refiner_blocks", HUNYUAN_REFINER),
+)
 #: diffusers' class -> its layers outside the blocks, and its lists of blocks.
 TRANSFORMERS = {
     "FluxTransformer2DModel": (FLUX_OUTER, FLUX_BLOCKS),
     "ChromaTransformer2DModel": (FLUX_OUTER, FLUX_BLOCKS),
     "SD3Transformer2DModel": (SD3_OUTER, SD3_BLOCKS),
+    "HunyuanVideoTransformer3DModel": (HUNYUAN_OUTER, HUNYUAN_BLOCKS),
 }
 
 
@@ -88,7 +107,7 @@ def original_layers(transformer: Any) -> Layers:
     outer_layers, block_lists = TRANSFORMERS.get(type(transformer).__name__, ({}, ()))
     layers = dict(outer_layers)
     for original_list, diffusers_list, block_layers in block_lists:
-        for index in range(len(getattr(transformer, diffusers_list))):
+        for index in range(len(transformer.get_submodule(diffusers_list))):
             for original, targets in block_layers.items():
                 full_targets = tuple(f"{diffusers_list}.{index}.{target}" for target in targets)
                 layers[f"{original_list}.{index}.{original}"] = full_targets

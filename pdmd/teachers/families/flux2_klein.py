@@ -18,7 +18,6 @@ from torch import Tensor, nn
 from pdmd.flow import time_grid
 from pdmd.io.libraries.differences import pipeline_or_placeholder
 from pdmd.teachers.families.images import PATCH, ImageTeacher, pack, unpack
-from pdmd.teachers.families.pipeline import ComfyUI
 from pdmd.teachers.interface import AS_PIXELS
 from pdmd.teachers.runtime.embeddings import Rows
 from pdmd.teachers.sources.model_files import Settings
@@ -36,7 +35,6 @@ class Flux2Klein(ImageTeacher):
         r"transformer_blocks\.\d+\.(attn\.(to_(q|k|v|out\.0)|add_(q|k|v)_proj|to_add_out)|ff(_context)?\.linear_(in|out))"
         r"|single_transformer_blocks\.\d+\.attn\.(to_qkv_mlp_proj|to_out)"
     )
-    comfyui_prefix = "transformer."  # what ComfyUI expects before the layer names in a LoRA file
     template_tokens = 12  # the tokens that the prompt template uses up
     # Keeps its cached embeddings apart from those of Z-Image, which reads another layer of the same text encoder.
     embeddings_tag = "flux2-klein "
@@ -54,12 +52,6 @@ class Flux2Klein(ImageTeacher):
     def licence(self) -> str:  # type: ignore[override]
         """The 4B model has Apache's licence, the 9B model one for non-commercial use."""
         return "other" if self.is_9b else "apache-2.0"
-
-    @property
-    def comfyui(self) -> ComfyUI:
-        """The files and nodes for a student's ComfyUI workflow. The 9B model has a larger text encoder."""
-        text = "qwen_3_8b_fp8mixed.safetensors" if self.is_9b else "qwen_3_4b.safetensors"
-        return ComfyUI(text, "flux2", "flux2-vae.safetensors", "EmptyFlux2LatentImage")
 
     @staticmethod
     def defaults(pipeline: Any) -> Settings:

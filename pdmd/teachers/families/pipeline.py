@@ -19,7 +19,7 @@ import math
 from abc import abstractmethod
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import cached_property, partial
 from pathlib import Path
 from typing import Any, ClassVar
@@ -56,8 +56,6 @@ PIXELS_AT_ONCE = 2**25
 FRAME_AT_ONCE = 2**20
 #: The most tokens that a prompt can have. It is the default of the stock pipelines, and what Wan was trained with.
 LONGEST_PROMPT = 512
-#: The prefix that DiffSynth-Studio strips from layer names.
-DIFFSYNTH_PREFIX = "diffusion_model."
 
 
 class PipelineTeacher(Runner):
@@ -77,10 +75,6 @@ class PipelineTeacher(Runner):
     denoiser: ClassVar[str] = "transformer"
     #: A regular expression for the full names of the linear layers that get LoRA adapters.
     adapted_layers: ClassVar[str]
-    #: How to translate layer names for ComfyUI: a fragment of diffusers' name -> ComfyUI's fragment.
-    comfyui_names: ClassVar[dict[str, str]] = {}
-    #: The prefix that ComfyUI expects before layer names.
-    comfyui_prefix: ClassVar[str] = "diffusion_model."
     #: The names of the pipeline's text encoders. Each tokenizer has its encoder's name, with "tokenizer" in place of
     #: "text_encoder".
     encoders: ClassVar[tuple[str, ...]] = ("text_encoder",)
@@ -270,23 +264,6 @@ class PipelineTeacher(Runner):
         temporal_factor = vae.get("scale_factor_temporal") or 4
         frames = 1 + (settings.frames - 1) // temporal_factor
         return (channels, frames, settings.height // spatial_factor, settings.width // spatial_factor)
-
-    @property
-    def comfyui(self) -> ComfyUI | None:
-        """The model's files and nodes in ComfyUI; None if ComfyUI does not support the family."""
-        return None
-
-    @property
-    def lora_formats(self) -> dict[str, str]:
-        """The extra copies of a student's LoRA that are saved for ComfyUI and DiffSynth-Studio.
-
-        The dict maps the suffix of a copy's file name to the prefix of its layer names. DiffSynth-Studio uses the same
-        layer names as ComfyUI, so it needs a copy of its own only if the two prefixes differ.
-        """
-        formats = {"_comfyui": self.comfyui_prefix}
-        if self.comfyui_prefix != DIFFSYNTH_PREFIX:
-            formats["_diffsynth"] = DIFFSYNTH_PREFIX
-        return formats
 
     @property
     def in_lightx2v(self) -> bool:
@@ -611,26 +588,6 @@ class PipelineTeacher(Runner):
         second = "transformer_2" if self.denoiser == "transformer" else "expert_2"
         further = [f"expert_{k}" for k in range(3, count + 1)]
         return [self.denoiser, second, *further][:count]
-
-
-@dataclass(frozen=True)
-class ComfyUI:
-    """What a ComfyUI workflow needs to know about a model. Files are named as in ComfyUI's templates.
-
-    text        the file of the text encoder
-    text_type   the type under which ComfyUI loads that encoder
-    vae         the file of the autoencoder
-    latent      the node that creates the latents
-    shift       the node that applies the time shift
-    base_names  the replacements that give a whole transformer's weights ComfyUI's names; None if renaming is not enough
-    """
-
-    text: str
-    text_type: str
-    vae: str
-    latent: str
-    shift: str = "ModelSamplingAuraFlow"
-    base_names: Mapping[str, str] | None = None
 
 
 def check_size(teacher: PipelineTeacher) -> None:

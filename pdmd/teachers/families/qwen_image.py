@@ -17,7 +17,6 @@ from torch import Tensor, nn
 from pdmd.errors import UserError
 from pdmd.flow import guide
 from pdmd.teachers.families.images import PATCH, ImageTeacher, pack, unpack
-from pdmd.teachers.families.pipeline import ComfyUI
 from pdmd.teachers.runtime.embeddings import Rows, Text
 from pdmd.teachers.sources.model_files import Settings
 from pdmd.teachers.sources.published import PUBLISHED
@@ -34,13 +33,6 @@ class QwenImage(ImageTeacher):
     unstated_prompt = " "  # the default negative prompt, which runs and results need not record
     prompts_at_once = 64  # the text encoder's batch size
     text_width = "joint_attention_dim"  # the key in the transformer's config for the width of the embeddings
-    comfyui = ComfyUI(  # the files and nodes for a student's ComfyUI workflow
-        "qwen_2.5_vl_7b_fp8_scaled.safetensors",
-        "qwen_image",
-        "qwen_image_vae.safetensors",
-        "EmptySD3LatentImage",
-        base_names={},
-    )
     adapted_layers = (  # the layers that get LoRA adapters
         r"transformer_blocks\.\d+\."
         r"(attn\.(to_(q|k|v|out\.0)|add_(q|k|v)_proj|to_add_out)|(img|txt)_mlp\.net\.(0\.proj|2))"

@@ -2,8 +2,8 @@
 
 A "family" tells pdmd's training and sampling how to use one architecture: `embed` runs its text encoder, `velocity`
 calls its transformer, and `guided_by` adds CFG. The base class `PipelineTeacher` does the rest. The family also says
-how a student is saved, so that ComfyUI and diffusers' own ("stock") pipeline can sample it. A student's "grid" is the
-list of its noise levels.
+how a student is saved, so that diffusers' own ("stock") pipeline can sample it. A student's "grid" is the list of its
+noise levels.
 
 The built-in teacher `sprites` is a tiny Wan pipeline, and runs through this code too.
 """
@@ -12,7 +12,7 @@ import math
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import Any, ClassVar
+from typing import Any
 
 import torch
 from diffusers import FlowMatchEulerDiscreteScheduler, WanPipeline
@@ -21,7 +21,7 @@ from torch.nn.functional import pad
 
 from pdmd.errors import UserError
 from pdmd.flow import guide, shift_of
-from pdmd.teachers.families.pipeline import ComfyUI, PipelineTeacher, check_size
+from pdmd.teachers.families.pipeline import PipelineTeacher, check_size
 from pdmd.teachers.runtime.embeddings import Rows
 from pdmd.teachers.sources.model_files import Settings
 from pdmd.teachers.sources.published import PUBLISHED, Blueprint
@@ -49,17 +49,6 @@ class Wan(PipelineTeacher):
     text_width = "text_dim"  # the key in the transformer's config for the width of the prompt embeddings
     # The layers that get LoRA adapters
     adapted_layers = r"blocks\.\d+\.(attn[12]\.to_(q|k|v|out\.0)|ffn\.net\.(0\.proj|2))"
-    # The replacements that turn diffusers' names of weights into ComfyUI's
-    comfyui_names: ClassVar = {
-        "condition_embedder.time_embedder.linear_1": "time_embedding.0",
-        "condition_embedder.time_embedder.linear_2": "time_embedding.2",
-        "condition_embedder.text_embedder.linear_1": "text_embedding.0",
-        "condition_embedder.text_embedder.linear_2": "text_embedding.2",
-        "condition_embedder.time_proj": "time_projection.1",
-        "attn1.": "self_attn.", "attn2.": "cross_attn.", "to_out.0": "o", "to_": "", "net.0.proj": "0", "net.2": "2",
-        "norm2": "norm3",
-        "proj_out": "head.head", ".scale_shift_table.diff": ".diff_m", "scale_shift_table.diff": "head.diff_m",
-    }  # fmt: skip
 
     def __init__(self, pipeline: Any, name: str, folder: Path, settings: Settings) -> None:
         """Raises UserError if the pipeline's parts do not fit together, or do not fit the size in the settings."""
@@ -93,19 +82,6 @@ class Wan(PipelineTeacher):
         whereas other models take the image as extra channels.
         """
         return bool(self.pipeline.config.expand_timesteps)
-
-    @property
-    def comfyui(self) -> ComfyUI:
-        """The files and nodes for a student's ComfyUI workflow."""
-        vae, latent = "wan_2.1_vae.safetensors", "EmptyHunyuanLatentVideo"
-        if self.is_5b:
-            vae, latent = "wan2.2_vae.safetensors", "Wan22ImageToVideoLatent"
-        elif self.first_frames:  # the subclass for image-to-video
-            latent = "WanImageToVideo"
-        # These names are for a whole transformer. The entries with ".diff" apply only to LoRA files.
-        names = {old: new for old, new in self.comfyui_names.items() if not old.endswith(".diff")}
-        names |= {".scale_shift_table": ".modulation", "scale_shift_table": "head.modulation"}
-        return ComfyUI("umt5_xxl_fp8_e4m3fn_scaled.safetensors", "wan", vae, latent, "ModelSamplingSD3", names)
 
     @property
     def in_lightx2v(self) -> bool:

@@ -10,7 +10,6 @@ from torch import Tensor, nn
 
 from pdmd.io.libraries.differences import pipeline_or_placeholder
 from pdmd.teachers.families.images import ImageTeacher
-from pdmd.teachers.families.pipeline import ComfyUI
 from pdmd.teachers.runtime.embeddings import Rows, Text
 from pdmd.teachers.sources.model_files import Settings
 from pdmd.teachers.sources.published import PUBLISHED
@@ -24,7 +23,6 @@ class ZImage(ImageTeacher):
     text_width = "cap_feat_dim"
     packed = 1  # the transformer cuts the latent into patches itself
     template_tokens = 8
-    comfyui = ComfyUI("qwen_3_4b.safetensors", "lumina2", "ae.safetensors", "EmptySD3LatentImage", base_names={})
     adapted_layers = r"(layers|noise_refiner|context_refiner)\.\d+\.(attention\.to_(q|k|v|out\.0)|feed_forward\.w[123])"
 
     @staticmethod

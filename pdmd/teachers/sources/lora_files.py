@@ -8,6 +8,7 @@
 No tensors are read here. ../adapters/ merges the file into a model.
 """
 
+import os
 import re
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
@@ -184,7 +185,7 @@ def short_name(lora: str) -> str:
 
     That is the name of its file. If the file has a general name, such as adapter_model, it is the name of its folder.
     """
-    path = as_on_hub(Path(lora).absolute())
+    path = as_on_hub(Path(os.path.abspath(lora)))  # unlike Path.absolute, this removes ".."
     stem = path.name.removesuffix(".safetensors")
     return path.parent.name if GENERAL_NAME.fullmatch(stem) else stem
 

@@ -62,13 +62,11 @@ class Published:
     hub_id     its repository; empty if the entry is a second use of another entry's model, as TI2V-5B with an image
     settings   its official settings. If their `shift` is 0, the scheduler's shift is used
     blueprint  its architecture
-    comfyui    the file names of its transformers in ComfyUI's templates
     """
 
     hub_id: str
     settings: Settings
     blueprint: Blueprint
-    comfyui: tuple[str, ...] = ()
 
 
 #: The number of attention heads in Wan2.1-14B, which is the default of the diffusers class.
@@ -157,29 +155,23 @@ PUBLISHED = {
         "Wan-AI/Wan2.1-T2V-1.3B-Diffusers",
         replace(CLIP, guidance=6.0, shift=8.0),
         _wan(num_attention_heads=12, ffn_dim=8960, num_layers=30),
-        ("wan2.1_t2v_1.3B_fp16.safetensors",),
     ),
     "wan2.1-14b": Published(
         "Wan-AI/Wan2.1-T2V-14B-Diffusers",
         replace(CLIP, shift=SHIFT_480P),
         _wan(),
-        ("wan2.1_t2v_14B_fp8_scaled.safetensors",),
     ),
     "wan2.2-t2v-a14b": Published(
         "Wan-AI/Wan2.2-T2V-A14B-Diffusers",
         replace(CLIP, guidance=(4.0, 3.0), steps=40, shift=12.0),
         _wan(boundary=0.875),
-        ("wan2.2_t2v_high_noise_14B_fp8_scaled.safetensors", "wan2.2_t2v_low_noise_14B_fp8_scaled.safetensors"),
     ),
-    "wan2.2-ti2v-5b": Published(
-        "Wan-AI/Wan2.2-TI2V-5B-Diffusers", TI2V, _wan_5b(), ("wan2.2_ti2v_5B_fp16.safetensors",)
-    ),
+    "wan2.2-ti2v-5b": Published("Wan-AI/Wan2.2-TI2V-5B-Diffusers", TI2V, _wan_5b()),
     "wan2.2-ti2v-5b-i2v": Published("", TI2V, _wan_5b("WanImageToVideoPipeline")),
     "wan2.2-i2v-a14b": Published(
         "Wan-AI/Wan2.2-I2V-A14B-Diffusers",
         replace(CLIP, guidance=3.5, steps=40, shift=SHIFT_480P),
         _wan("WanImageToVideoPipeline", 0.9, in_channels=36, out_channels=16),
-        ("wan2.2_i2v_high_noise_14B_fp8_scaled.safetensors", "wan2.2_i2v_low_noise_14B_fp8_scaled.safetensors"),
     ),
     "qwen-image": Published(
         "Qwen/Qwen-Image",
@@ -193,8 +185,6 @@ PUBLISHED = {
             | {"base_shift": 0.5, "max_shift": 0.9, "base_image_seq_len": 256, "max_image_seq_len": 8192},
             QWEN25_VL_7B,
         ),
-        # The templates' file is FP8 without scales, on which the LoRAs of Qwen-Image-Lightning draw a grid.
-        ("qwen_image_bf16.safetensors",),
     ),
     "z-image": Published(
         "Tongyi-MAI/Z-Image",
@@ -209,19 +199,16 @@ PUBLISHED = {
             {"_class_name": "FlowMatchEulerDiscreteScheduler", "shift": 6.0},
             QWEN3_4B,
         ),
-        ("z_image_bf16.safetensors",),
     ),
     "flux.2-klein-base-4b": Published(
         "black-forest-labs/FLUX.2-klein-base-4B",
         IMAGE,
         _klein(5, 20, QWEN3_4B, num_attention_heads=24, joint_attention_dim=7680),
-        ("flux-2-klein-base-4b.safetensors",),
     ),
     "flux.2-klein-base-9b": Published(
         "black-forest-labs/FLUX.2-klein-base-9B",
         IMAGE,
         _klein(8, 24, QWEN3_8B, num_attention_heads=32, joint_attention_dim=12288),
-        ("flux-2-klein-base-9b-fp8.safetensors",),
     ),
 }
 HUB_IDS = {name: model.hub_id for name, model in PUBLISHED.items() if model.hub_id}

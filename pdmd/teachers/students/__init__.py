@@ -7,5 +7,8 @@ module_students.py    does the same for the students of a user's own nn.Module
 model_card.py         writes the folder's README.md
 publishing.py         keeps the user's paths and tokens out of the folder
 other_programs.py     the files and instructions with which diffusers, ComfyUI and LightX2V run a LoRA student
-comfyui.py            builds ComfyUI's workflow, and names the files from which it loads the student's base
+lora_formats.py       writes an expert's LoRA in the layer names of each program
+comfyui.py            decides what ComfyUI gets of a student, and explains it in the model card
+comfyui_workflow.py   builds ComfyUI's workflow
+comfyui_models.py     the layer names, files and nodes of each model in ComfyUI
 """

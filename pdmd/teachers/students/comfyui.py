@@ -1,37 +1,40 @@
-"""Builds the ComfyUI workflow that samples a LoRA student, and the model card's advice on the files that it needs.
+"""Decides what ComfyUI gets of a LoRA student, and writes the model card's section on it.
 
-The student has one LoRA file for each "expert", a network that takes some of its steps. The workflow loads the "base",
-the model that the LoRAs fit, and chains one sampler node for each expert:
+ComfyUI skips the layers that it does not know, and shows no error. So a LoRA file is written for it only if it loads
+all of that file, and a workflow only if it gives the student's samples. `comfyui_support` decides both.
 
-    base + expert_1 -> steps 1 and 2 -> base + expert_2 -> steps 3 and 4 -> decode -> save
+ComfyUI reads no diffusers folder. It needs the "base", the model that the LoRAs fit, as single files, and such files
+exist only for published models. For any other base, the card tells the user how to make them.
 
-ComfyUI reads no diffusers folder. It needs each of the base's transformers as one file, and such files exist only for
-published models. For any other base, `base_advice` tells the user how to make them.
-
-The argument `teacher` is the base. `teacher.comfyui` names its files and nodes in ComfyUI, `teacher.first_frames` says
-that it starts from an image, and `teacher.merged` has the changes of any LoRA that the user had merged into it.
+The argument `teacher` is the base, and `teacher.merged` has the changes of any LoRA that the user had merged into it.
 """
 
+import re
 from collections.abc import Sequence
+from dataclasses import dataclass
 from typing import Any
 
-from pdmd.flow import shift_of
-from pdmd.teachers.families.pipeline import ComfyUI, PipelineTeacher
-from pdmd.teachers.sources.built_in import SHIPPED
-from pdmd.teachers.sources.kinds import length_argument
-from pdmd.teachers.sources.model_files import StudentFile
-from pdmd.teachers.sources.published import PUBLISHED
-from pdmd.teachers.students.model_card import (
-    stated_name,
-)
+import torch
+from diffusers import DDIMScheduler
 
+from pdmd.teachers.families.pipeline import PipelineTeacher
+from pdmd.teachers.runtime.lora import FineTune
+from pdmd.teachers.sources.built_in import SHIPPED
+from pdmd.teachers.sources.model_files import StudentFile
+from pdmd.teachers.students.comfyui_models import PUBLISHED_FILES, ComfyUIModel, comfyui_model
+from pdmd.teachers.students.model_card import stated_name
+
+WORKFLOW = """\
+Copy the files `expert_K_comfyui.safetensors` into `models/loras`, and drag `comfyui.json` into the window. Write a
+prompt and press Run.
+"""
 AVOID_UNSCALED = """\
 The workflow loads the base from {files}. Avoid a base in FP8 without scales, on which other few-step LoRAs are known to
 draw a grid.
 """
 NO_SUCH_FILE = """\
-**The workflow needs the base as {files}, which this folder does not have.** ComfyUI takes each transformer as a single
-file in its original format. If the base is published in that format, choose its file in the node "Base model".
+**The workflow needs the base as {files}, which this folder does not have.** ComfyUI takes a model as a single file in
+its original format. If the base is published in that format, choose its file in the node "Base model".
 """
 CONVERT_YOURSELF = "Otherwise convert the base with another tool, because pdmd cannot convert this one.\n"
 CONVERSION = """\
@@ -49,168 +52,118 @@ Otherwise convert BASE with this program, and move what it writes into `models/d
                 weights[name] = weight
         save_file(weights, file)
 """
-COMFYUI = """
-### ComfyUI
-
-Copy the files `expert_K_comfyui.safetensors` into `models/loras`, and drag `comfyui.json` into the window. Write a
-prompt and press Run.
-"""
-COMFYUI_SKIPS = "It leaves out what the teacher's own LoRA changes in {}, so its samples differ from pdmd's.\n"
-#: ComfyUI's two nodes for image to video. The first puts the first frame into the latent, in place of noise. The second
-#: passes it to the transformer as extra channels.
-IN_PLACE_OF_NOISE, BESIDE_NOISE = "Wan22ImageToVideoLatent", "WanImageToVideo"
-#: An output of a node in a ComfyUI workflow: the node's id, and the index of the output.
-Link = list[Any]
+#: The layers of a CLIP text encoder that diffusers and ComfyUI load a LoRA into.
+CLIP_LAYER = re.compile(r"text_model\.encoder\..+\.([qkv]_proj|out_proj|fc1|fc2)")
+#: The arguments of a pipeline's call that set its guidance or its teacher's steps. A student's workflow needs none of
+#: them, except for the `guidance_scale` that FLUX.1 and HunyuanVideo take as an input.
+TEACHERS_ARGUMENT = re.compile(r"guidance_.*|negative_.*|cfg_.*|sigmas|eta")
+#: The noise schedule that ComfyUI assumes for Stable Diffusion.
+SD_SCHEDULE = {"beta_start": 0.00085, "beta_end": 0.012, "beta_schedule": "scaled_linear"}
 
 
-def workflow(
-    teacher: PipelineTeacher, name: str, student: StudentFile, transformer_of_expert: Sequence[int]
-) -> dict[str, Any]:
-    """Return a ComfyUI workflow that samples the student on the base called `name`.
+@dataclass(frozen=True)
+class ComfyUISupport:
+    """What ComfyUI gets of a student.
 
-    It is in the format that both ComfyUI's window and its server accept. Each expert has a sampler node, which makes
-    that expert's steps and hands the noisy latent on to the next.
+    model     the student's model; None if ComfyUI gets no LoRA files
+    obstacle  why it gets no workflow, or no files at all; empty if it gets both
     """
-    comfyui = teacher.comfyui
-    assert comfyui
-    graph = _Graph()
 
-    # Load the networks, and prepare the prompt and the latent.
-    vae = graph.add("VAELoader", "Autoencoder", vae_name=comfyui.vae)
-    encoder = graph.add("CLIPLoader", "Text encoder", clip_name=comfyui.text, type=comfyui.text_type)
-    prompt = graph.add("CLIPTextEncode", "Prompt", clip=encoder, text="")
-    files = base_files(teacher, name)
-    bases = [graph.add("UNETLoader", "Base model", unet_name=file, weight_dtype="default") for file in files]
-    positive, negative, latent = _add_latent(graph, teacher, comfyui, vae, prompt)
+    model: ComfyUIModel | None
+    obstacle: str = ""
 
-    # With IN_PLACE_OF_NOISE, the input image is the latent's first frame, and must stay clean. But a sampler node that
-    # stops before the last step returns the whole latent with noise on it. So cut out a clean copy of that frame now,
-    # and put it back before each later sampler.
-    first_frame = None
-    if comfyui.latent == IN_PLACE_OF_NOISE and teacher.first_frames and student.expert_count > 1:
-        first_frame = graph.add("LatentCut", "First frame alone", samples=latent, dim="t", index=0, amount=1)
-
-    # Sample.
-    for k, transformer in enumerate(transformer_of_expert):
-        model = graph.add(
-            "LoraLoaderModelOnly",
-            f"Expert {k + 1}",
-            model=bases[transformer],
-            lora_name=f"expert_{k + 1}_comfyui.safetensors",
-            strength_model=1.0,
-        )
-        if k > 0 and first_frame:
-            latent = graph.add(
-                "ReplaceVideoLatentFrames", "First frame again", destination=latent, source=first_frame, index=0
-            )
-        model = graph.add(comfyui.shift, "Time shift", model=model, shift=shift_of(student.grid))
-        links = {"model": model, "positive": positive, "negative": negative, "latent_image": latent}
-        latent = graph.add("KSamplerAdvanced", f"Steps of expert {k + 1}", **links, **_sampler_options(student, k))
-
-    # Decode and save.
-    pixels = graph.add("VAEDecode", "Decode", samples=latent, vae=vae)
-    if teacher.frames > 1:
-        video = graph.add("CreateVideo", "Frames to video", images=pixels, fps=float(teacher.fps))
-        graph.add("SaveVideo", "Save", video=video, filename_prefix="video/pdmd", format="auto", codec="auto")
-    else:
-        graph.add("SaveImage", "Save", images=pixels, filename_prefix="pdmd")
-    return graph.nodes
+    @property
+    def caveat(self) -> str:
+        """The sentence for the screen and the model card, if there is an obstacle."""
+        missing = "LoRA files for ComfyUI, but no workflow" if self.model else "no files for ComfyUI"
+        return f"there are {missing}, because {self.obstacle}"
 
 
-class _Graph:
-    """The nodes of a ComfyUI workflow, by their ids "1", "2" and so on."""
-
-    def __init__(self) -> None:
-        self.nodes: dict[str, Any] = {}
-
-    def add(self, class_type: str, title: str, **inputs: Any) -> Link:
-        """Add a node, and return its first output."""
-        node_id = str(len(self.nodes) + 1)
-        self.nodes[node_id] = {"class_type": class_type, "_meta": {"title": title}, "inputs": inputs}
-        return [node_id, 0]
+def comfyui_support(teacher: PipelineTeacher, student: StudentFile) -> ComfyUISupport:
+    """Decide whether a LoRA student gets LoRA files and a workflow for ComfyUI."""
+    model = comfyui_model(teacher)
+    if model is None:
+        return ComfyUISupport(None, f"pdmd does not know its names for the layers of {teacher.pipeline_class.__name__}")
+    for fine_tune in teacher.merged:
+        if part := _part_left_out(model, fine_tune):
+            return ComfyUISupport(None, f"it would leave out what the teacher's own LoRA changes in {part}")
+    return ComfyUISupport(model, _obstacle_to_workflow(model, teacher, student))
 
 
-def _add_latent(
-    graph: _Graph, teacher: PipelineTeacher, comfyui: ComfyUI, vae: Link, prompt: Link
-) -> tuple[Link, Link, Link]:
-    """Add the nodes that make the initial latent. Returns the samplers' positive and negative prompt, and that latent.
-
-    The student samples without guidance, so the prompt serves as the negative prompt too.
-    """
-    size = {"width": teacher.size[1], "height": teacher.size[0], "batch_size": 1}
-    if length_argument(teacher.pipeline_class):  # also for one frame, since a video node would make a clip
-        size["length"] = teacher.frames
-    image = {}
-    if teacher.first_frames:
-        # In ComfyUI's window, this node grows with its image. It is added this late so that it is last in its column.
-        image["start_image"] = graph.add("LoadImage", "First frame", image="first_frame.png")
-    if comfyui.latent == BESIDE_NOISE:  # this node also passes on both prompts
-        node_id, _ = graph.add(comfyui.latent, "Size", positive=prompt, negative=prompt, vae=vae, **size, **image)
-        return [node_id, 0], [node_id, 1], [node_id, 2]
-    if comfyui.latent == IN_PLACE_OF_NOISE:
-        return prompt, prompt, graph.add(comfyui.latent, "Size", vae=vae, **size, **image)
-    return prompt, prompt, graph.add(comfyui.latent, "Size", **size)
+def _part_left_out(model: ComfyUIModel, fine_tune: FineTune) -> str:
+    """Return in words a part of the model in which ComfyUI would skip a LoRA's changes; empty if there is none."""
+    # ComfyUI patches only modules without submodules (`_load_list` in its ModelPatcher). So it misses a parameter that
+    # belongs to a whole block, such as a scale-shift table.
+    for name in fine_tune.dense:
+        if not name.endswith((".weight", ".bias")):
+            return name
+    for encoder, change in fine_tune.encoders.items():
+        if encoder not in model.clip_encoders or not has_only_clip_factors(change):
+            return encoder
+    return ""
 
 
-def _sampler_options(student: StudentFile, k: int) -> dict[str, Any]:
-    """Return the options of the sampler node that makes the steps of expert k."""
-    steps = [step for step, expert in enumerate(student.experts) if expert == k]
-    return {
-        "add_noise": "enable" if k == 0 else "disable",
-        "noise_seed": 0,
-        "steps": len(student.experts),
-        "cfg": 1.0,
-        "sampler_name": "euler",
-        "scheduler": "simple",
-        "start_at_step": steps[0],
-        "end_at_step": steps[-1] + 1,
-        "return_with_leftover_noise": "disable" if k == student.expert_count - 1 else "enable",
-    }
+def has_only_clip_factors(change: FineTune) -> bool:
+    """Return whether the change of a text encoder consists of low-rank factors for CLIP_LAYERs."""
+    return not change.dense and all(CLIP_LAYER.fullmatch(layer) for layer in change.factors)
 
 
-def has_workflow(teacher: PipelineTeacher, student: StudentFile) -> bool:
-    """Return whether ComfyUI supports the student's base. It does not have pdmd's built-in teachers."""
-    return bool(teacher.comfyui) and stated_name(student.teacher) not in SHIPPED
+def _obstacle_to_workflow(model: ComfyUIModel, teacher: PipelineTeacher, student: StudentFile) -> str:
+    """Return why a workflow would not give the student's samples; empty if it would."""
+    if stated_name(student.teacher) in SHIPPED:
+        return "ComfyUI does not have pdmd's built-in teachers"
+    if teacher.first_frames and not model.image_latent:
+        return "pdmd has no workflow for editing images"
+    for argument in teacher.settings.call or {}:
+        if argument not in model.arguments and not TEACHERS_ARGUMENT.fullmatch(argument):
+            return f"its nodes do not follow the teacher's {argument}"
+    scheduler = teacher.scheduler(student.grid)
+    if isinstance(scheduler, DDIMScheduler) and diffusion_sampling(scheduler) is None:
+        return "its nodes do not have the teacher's noise schedule"
+    return ""
 
 
-def left_out_by_comfyui(teacher: PipelineTeacher) -> str:
-    """Return in words where the workflow skips changes by the teacher's own LoRA; empty if it skips none."""
-    parts = []
-    # ComfyUI patches only modules without submodules (`_load_list` in its ModelPatcher). So it misses a scale-shift
-    # table, which belongs to a whole block.
-    changed_parameters = [name for fine_tune in teacher.merged for name in fine_tune.dense]
-    if any("scale_shift_table" in name for name in changed_parameters):
-        parts.append("tables of scales and shifts")
-    if any(fine_tune.encoders for fine_tune in teacher.merged):
-        parts.append("the text encoder")
-    return " and in ".join(parts)
+def diffusion_sampling(scheduler: DDIMScheduler) -> dict[str, Any] | None:
+    """Return the inputs with which the node ModelSamplingDiscrete has this noise schedule; None if there are none."""
+    sampling = {"epsilon": "eps", "v_prediction": "v_prediction", "sample": "x0"}[scheduler.config.prediction_type]
+    signal = scheduler.alphas_cumprod  # a student's schedule may lack the last timesteps
+    for zero_snr in False, True:
+        known_signal = DDIMScheduler(**SD_SCHEDULE, rescale_betas_zero_snr=zero_snr).alphas_cumprod
+        if len(signal) <= len(known_signal) and torch.allclose(signal, known_signal[: len(signal)], atol=1e-5):
+            return {"sampling": sampling, "zsnr": zero_snr}
+    return None
 
 
 def published_files(base_name: str) -> Sequence[str]:
-    """Return ComfyUI's file for each transformer of a published model; nothing for any other model."""
+    """Return ComfyUI's file for each network of a published model, or the base's own single file; otherwise nothing."""
     name = base_name.rpartition("/")[2]  # without the owner
-    by_name = {model.hub_id.rpartition("/")[2]: model.comfyui for model in PUBLISHED.values() if model.hub_id}
-    return by_name.get(name, ())
+    return [name] if name.endswith(".safetensors") else PUBLISHED_FILES.get(name, ())
 
 
 def base_files(teacher: PipelineTeacher, base_name: str) -> Sequence[str]:
-    """Return the file that the workflow loads for each of the base's transformers."""
+    """Return the file that the workflow loads for each of the base's networks."""
     name = base_name.rpartition("/")[2]
     return published_files(base_name) or [f"{name}_{k + 1}.safetensors" for k in range(len(teacher.experts))]
 
 
-def base_advice(teacher: PipelineTeacher, base_name: str, has_plain_weights: bool) -> str:
-    """Return Markdown on where the workflow's base comes from.
+def comfyui_section(support: ComfyUISupport, teacher: PipelineTeacher, base_name: str, has_plain_weights: bool) -> str:
+    """Return the model card's section on ComfyUI.
 
     Renaming the weights converts the base only if it `has_plain_weights`: neither quantised weights, nor LoRA files.
     """
-    assert teacher.comfyui
+    heading = "\n### ComfyUI\n\n"
+    if support.obstacle:
+        return f"{heading}In this folder, {support.caveat}.\n"
+    assert support.model
     files = base_files(teacher, base_name)
     listed = " and ".join(f"`{file}`" for file in files)
+    renames = support.model.base_names
     if published_files(base_name):
-        return AVOID_UNSCALED.format(files=listed)
-    renames = teacher.comfyui.base_names
-    if renames is None or not has_plain_weights:
-        return NO_SUCH_FILE.format(files=listed) + CONVERT_YOURSELF
-    files_by_part = dict(zip(teacher.expert_names(len(files)), files, strict=True))
-    return NO_SUCH_FILE.format(files=listed) + CONVERSION.format(renames=dict(renames), files_by_part=files_by_part)
+        advice = AVOID_UNSCALED.format(files=listed)
+    elif renames is None or not has_plain_weights:
+        advice = NO_SUCH_FILE.format(files=listed) + CONVERT_YOURSELF
+    else:
+        files_by_part = dict(zip(teacher.expert_names(len(files)), files, strict=True))
+        conversion = CONVERSION.format(renames=dict(renames), files_by_part=files_by_part)
+        advice = NO_SUCH_FILE.format(files=listed) + conversion
+    return f"{heading}{WORKFLOW}\n{advice}"

@@ -24,6 +24,7 @@ from pdmd.teachers.sources.kinds import length_argument
 from pdmd.teachers.sources.licence import UNKNOWN, Licence
 from pdmd.teachers.sources.model_files import MERGED, StudentFile
 from pdmd.teachers.sources.run_layout import STUDENT
+from pdmd.teachers.students.comfyui_models import comfyui_model
 
 #: The version of diffusers that the card's code needs. It is the first whose pipelines take the argument `dtype`.
 #: Versions before 0.39 also sample Z-Image at other noise levels.
@@ -154,6 +155,7 @@ def card(teacher: PipelineTeacher, student: StudentFile, kind: str, programs: st
     - "lora": as LoRA files. `programs` is then Markdown on how to load them in other software, such as ComfyUI.
     """
     needs_float32 = dtype == "float32" and bool(student.teacher.get(MERGED))
+    comfyui = comfyui_model(teacher)
     fields = {
         **_base_fields(student),
         **_schedule_fields(student),
@@ -163,7 +165,7 @@ def card(teacher: PipelineTeacher, student: StudentFile, kind: str, programs: st
         "empty_inputs": _empty_inputs_row(teacher),
         "fine_tune": _fine_tune_row(teacher),
         "lora": ", lora" if kind == "lora" else "",
-        "diffsynth": DIFFSYNTH if teacher.lora_formats else "",
+        "diffsynth": DIFFSYNTH if comfyui and comfyui.diffsynth else "",
         "programs": programs,
         "further_lora": further_lora_section(teacher, student.expert_count) if kind == "pipeline" else "",
         "dtype": "torch.float32" if needs_float32 else teacher.stock_dtype,

@@ -14,7 +14,6 @@ The argument `teacher` is the base model. `teacher.experts` are its transformers
 the changes of its own LoRA. `student.experts` has the index of the expert for each step, such as [0, 0, 1, 1].
 """
 
-import re
 from collections.abc import Sequence
 from typing import Any
 
@@ -22,16 +21,11 @@ from pdmd.flow import shift_of
 from pdmd.io.network.hub import HUB_ID, split
 from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.families.stock.teacher import StockTeacher
+from pdmd.teachers.sources.built_in import SHIPPED
 from pdmd.teachers.sources.kinds import call_parameters
 from pdmd.teachers.sources.model_files import StudentFile
-from pdmd.teachers.students.comfyui import (
-    COMFYUI,
-    COMFYUI_SKIPS,
-    base_advice,
-    has_workflow,
-    left_out_by_comfyui,
-    workflow,
-)
+from pdmd.teachers.students.comfyui import ComfyUISupport, comfyui_section, has_only_clip_factors
+from pdmd.teachers.students.comfyui_workflow import workflow
 from pdmd.teachers.students.model_card import (
     DIFFUSERS,
     as_arguments,
@@ -49,6 +43,7 @@ First run `{install}`. Then, with diffusers {version} or newer:
 
 {code}
 """
+DO_NOT_FUSE = "\nDo not call `pipe.fuse_lora()`, because one expert would then take all steps.\n"
 NOT_IN_DIFFUSERS = """
 ### diffusers
 
@@ -57,8 +52,6 @@ It has no place for these files, because {}.
 MERGE_THEM = "`pdmd export FOLDER DIR --format diffusers` merges them into the base.\n"
 #: A key in `StudentFile.teacher`. It says that the base's weights are quantised, and stored with scales.
 SCALED = "scaled_weights"
-#: The layers of a text encoder that diffusers loads a LoRA into.
-CLIP_LAYER = re.compile(r"text_model\.encoder\..+\.([qkv]_proj|out_proj|fc1|fc2)")
 LIGHTX2V_SKIPS = "\nIt leaves out what the teacher's own LoRA changes in the text encoder.\n"
 LIGHTX2V = """
 ### LightX2V
@@ -72,19 +65,21 @@ NO_LIGHTX2V = "LightX2V cannot run this student, because it needs exactly one ex
 
 
 def other_programs(
-    teacher: PipelineTeacher, student: StudentFile, transformer_of_expert: Sequence[int]
+    teacher: PipelineTeacher, student: StudentFile, transformer_of_expert: Sequence[int], support: ComfyUISupport
 ) -> tuple[dict[str, Any], str]:
     """Return the files for other programs (name -> JSON content), and Markdown that explains how to use them."""
     base_name = stated_name(student.teacher)
     files: dict[str, Any] = {}
-    text = _diffusers_section(teacher, base_name, student, transformer_of_expert)
-    if has_workflow(teacher, student):
-        files["comfyui.json"] = workflow(teacher, base_name, student, transformer_of_expert)
-        text = _comfyui_section(teacher, base_name, student) + text
-        if teacher.in_lightx2v and has_one_expert_per_transformer(teacher, transformer_of_expert):
-            files["lightx2v.json"] = _lightx2v_config(teacher, student)
+    if support.model and not support.obstacle:
+        files["comfyui.json"] = workflow(support.model, teacher, base_name, student, transformer_of_expert)
+    has_plain_weights = not (student.teacher.get(SCALED) or _is_lora_student(teacher))
+    text = comfyui_section(support, teacher, base_name, has_plain_weights)
+    text += _diffusers_section(teacher, base_name, student, transformer_of_expert)
+    if is_in_lightx2v(teacher, student):
+        if has_one_expert_per_transformer(teacher, transformer_of_expert):
+            files["lightx2v.json"] = _lightx2v_config(teacher, student, "_comfyui" if support.model else "_diffsynth")
             text += _lightx2v_section(teacher, base_name, transformer_of_expert)
-        elif teacher.in_lightx2v:
+        else:
             text += f"\n### LightX2V\n\n{NO_LIGHTX2V}.\n"
     return files, _when_experts_take_over(student) + text
 
@@ -99,13 +94,9 @@ def _when_experts_take_over(student: StudentFile) -> str:
     return "".join(lines)
 
 
-def _comfyui_section(teacher: PipelineTeacher, base_name: str, student: StudentFile) -> str:
-    """Return the model card's section on ComfyUI."""
-    text = COMFYUI
-    if left_out := left_out_by_comfyui(teacher):
-        text += COMFYUI_SKIPS.format(left_out)
-    has_plain_weights = not (student.teacher.get(SCALED) or _is_lora_student(teacher))
-    return f"{text}\n{base_advice(teacher, base_name, has_plain_weights)}"
+def is_in_lightx2v(teacher: PipelineTeacher, student: StudentFile) -> bool:
+    """Return whether LightX2V supports the student's base. It does not have pdmd's built-in teachers."""
+    return teacher.in_lightx2v and stated_name(student.teacher) not in SHIPPED
 
 
 def _lightx2v_section(teacher: PipelineTeacher, base_name: str, transformer_of_expert: Sequence[int]) -> str:
@@ -150,8 +141,7 @@ def obstacle_in_diffusers(teacher: PipelineTeacher, student: StudentFile, transf
             return "the teacher's own LoRA changes more than low-rank factors hold"
         for encoder, change in fine_tune.encoders.items():
             takes_loras = encoder in pipeline_class._lora_loadable_modules
-            has_only_loadable_layers = all(CLIP_LAYER.fullmatch(layer) for layer in change.factors)
-            if change.dense or not takes_loras or not has_only_loadable_layers:
+            if not takes_loras or not has_only_clip_factors(change):
                 return f"it would leave out changes of {encoder} by the teacher's own LoRA"
     return ""
 
@@ -170,7 +160,8 @@ def _diffusers_section(
     lines += [*switching_lines, 'pipe.to("cuda")', *saving_code(teacher, arguments)]
     code = "\n".join(f"    {line}" for line in lines)
     further_lora = further_lora_section(teacher, len(teacher.experts), _activation_code(teacher, student))
-    return IN_DIFFUSERS.format(version=DIFFUSERS, install=pip_command(teacher, "peft"), code=code) + further_lora
+    program = IN_DIFFUSERS.format(version=DIFFUSERS, install=pip_command(teacher, "peft"), code=code)
+    return program + (DO_NOT_FUSE if student.expert_count > len(teacher.experts) else "") + further_lora
 
 
 def _activation_code(teacher: PipelineTeacher, student: StudentFile) -> list[str]:
@@ -248,16 +239,19 @@ def _switching_code(teacher: PipelineTeacher, student: StudentFile) -> tuple[lis
     return [
         f"experts = {experts}  # of each step",
         "def next_expert(pipe, step, t, kwargs):",
-        f"    pipe.set_adapters(experts[min(step + 1, {len(experts) - 1})])",
+        f"    pipe.set_adapters(experts[(step + 1) % {len(experts)}])  # after the last step, the first again",
         "    return kwargs",
         "pipe.set_adapters(experts[0])",
     ], ", callback_on_step_end=next_expert"
 
 
-def _lightx2v_config(teacher: PipelineTeacher, student: StudentFile) -> dict[str, Any]:
-    """Return LightX2V's configuration for the student. LightX2V takes the timesteps before the time shift."""
+def _lightx2v_config(teacher: PipelineTeacher, student: StudentFile, suffix: str) -> dict[str, Any]:
+    """Return LightX2V's configuration for the student, whose files in Wan's names end in `suffix`.
+
+    LightX2V takes the timesteps before the time shift.
+    """
     steps = len(student.experts)
-    files = [f"expert_{k + 1}_comfyui.safetensors" for k in range(student.expert_count)]
+    files = [f"expert_{k + 1}{suffix}.safetensors" for k in range(student.expert_count)]
     config: dict[str, Any] = {
         "infer_steps": steps,
         "denoising_step_list": [round(1000 * (1 - i / steps)) for i in range(steps)],

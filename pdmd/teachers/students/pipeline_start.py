@@ -9,39 +9,120 @@ and dense differences. These are added to a full copy's weights, or copied into 
 ValueError if the weights do not fit.
 """
 
+import re
 from collections.abc import Sequence
 from pathlib import Path
 
 import torch
 from torch import nn
 
+from pdmd.errors import UserError
+from pdmd.io.checksums import cached_sha256
+from pdmd.io.console.once import log_once_per_command
 from pdmd.plan import expert_at
 from pdmd.teachers.adapters.adapter_files import WHOLE_FILE, Reading
 from pdmd.teachers.adapters.adapter_report import report
 from pdmd.teachers.adapters.fine_tune import changes_encoders, converter, merge_file, reading_of
+from pdmd.teachers.adapters.lora_routing import receivers, report_routing
+from pdmd.teachers.adapters.student_header import TRANSFORMERS, Header, distilled_with, read_header
 from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.family import copy_weights
 from pdmd.teachers.interface import Teacher
-from pdmd.teachers.runtime.lora import Adapted, FineTune, base_of, product, round_merged_weight
+from pdmd.teachers.runtime.lora import Adapted, Factors, FineTune, base_of, product, round_merged_weight
 from pdmd.teachers.runtime.reading import load_network, round_stochastically
+from pdmd.teachers.sources.lora_files import Loras, local_lora_file, lora_file
 from pdmd.teachers.sources.model_files import MERGED
 from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.students import pipeline_students
 
+OTHER_TRANSFORMERS = "its experts sit on other transformers of the teacher; use its method and boundary"
 
-def from_files(files: Sequence[str], teacher: Teacher, experts: Sequence[nn.Module]) -> None:
-    """Initialise the experts from LoRA files: all from the same file, or each from a separate file."""
+
+def from_files(names: Sequence[str], teacher: Teacher, experts: Sequence[nn.Module], levels: Sequence[float]) -> None:
+    """Initialise each expert from the sum of the LoRA files that apply at its noise level.
+
+    The files are routed as those of `--lora` are. Most go to every expert, or in pairs to the experts of Wan2.2's two
+    transformers. But the file of an earlier student's expert applies only at that expert's noise levels.
+    """
     if not isinstance(teacher, PipelineTeacher):
         raise ValueError("this teacher takes no LoRA files")
-    if len(files) not in (1, len(experts)):
-        raise ValueError(f"name one file, or one for each of the student's {len(experts)} experts")
-    if any(changes_encoders(Path(file)) for file in files):
+    for name in names:
+        lora_file(name)  # downloads it, because its header may decide where it goes
+    routes = route_files(names, teacher)
+    for net, level in zip(experts, levels, strict=True):
+        transformer = expert_at(level, teacher.bounds)
+        shared_files = [lora_file(name) for name, transformers in routes if transformer in transformers]
+        change = FineTune({}, {})
+        for file in *_expert_files_at(level, names, teacher), *shared_files:
+            change.add(_change_by_file(teacher, net, file, transformer))
+        _apply_change(teacher, net, change)
+
+
+def route_files(names: Sequence[str], teacher: PipelineTeacher) -> list[tuple[str, list[int]]]:
+    """Say where the LoRA files go, and return each with the teacher's transformers whose experts get it.
+
+    The files of a student with several experts are left out. This needs no weights. Raises UserError if a pair is
+    incomplete or in the wrong order, or if a LoRA would be applied twice.
+    """
+    files = [file for file in map(local_lora_file, names) if file]
+    for file in files:
+        if cached_sha256(file) in _merged_checksums(teacher):
+            raise UserError(f"start_from {file} is in teacher_lora too, and would be applied twice; give it only once")
+        if student := distilled_with(file, teacher.source, files):
+            raise UserError(f"{student} was distilled with {file}, so it has that LoRA already; leave it out")
+    shared = [name for name in names if not _header_of_expert(name)]
+    if len(teacher.experts) == len(TRANSFORMERS):
+        report_routing(teacher.source, Loras(shared), _as_start_options)
+    elif len(shared) > 1:
+        log_once_per_command(f"every expert starts from {' + '.join(shared)}")
+    return list(zip(shared, receivers(shared, len(teacher.experts), teacher.name), strict=True))
+
+
+def _as_start_options(loras: Loras) -> list[str]:
+    return ["--set", f"start_from={','.join(loras.files)}"]
+
+
+def _merged_checksums(teacher: PipelineTeacher) -> set[str]:
+    """Return the sha256 of each LoRA that is merged into the teacher."""
+    return set(teacher.fine_tune["files"].values()) if teacher.fine_tune else set()
+
+
+def _header_of_expert(name: str) -> Header | None:
+    """Return a LoRA's header if it is one of several experts of a student; otherwise None."""
+    file = local_lora_file(name)
+    header = read_header(file) if file else None
+    return header if header and header.boundaries else None
+
+
+def _expert_files_at(level: float, names: Sequence[str], teacher: PipelineTeacher) -> list[Path]:
+    """Return the file of the earlier student's expert for this noise level; nothing if no file is such an expert."""
+    headers = {name: header for name in names if (header := _header_of_expert(name))}
+    transformer = teacher.expert_names(len(teacher.experts))[expert_at(level, teacher.bounds)]
+    files = []
+    for name, header in headers.items():
+        first_level = header.grid[header.steps_of_this_expert[0]]
+        if expert_at(first_level, header.boundaries) == expert_at(level, header.boundaries):
+            if header.base_transformer != transformer:
+                raise ValueError(OTHER_TRANSFORMERS)
+            files.append(lora_file(name))
+    if headers and len(files) != 1:
+        raise ValueError(f"it has {len(files)} experts for the noise level {level:.3g}; give one file for each expert")
+    return files
+
+
+def _change_by_file(teacher: PipelineTeacher, net: nn.Module, file: Path, transformer: int) -> FineTune:
+    """Return what a LoRA file adds to the teacher's transformer with this index."""
+    reading = reading_of(file, teacher.pipeline, teacher.name)
+    change = _read_change(teacher, net, file, reading)
+    report(file, reading)
+    header = read_header(file)
+    if header and header.teacher_loras:
+        if set(header.teacher_loras) != _merged_checksums(teacher):
+            raise ValueError(f"{file.name} includes the teacher_lora that it was trained with; set the same")
+        return _without_fine_tune(change, teacher, transformer)
+    if changes_encoders(file):
         raise ValueError("it changes a text encoder, which a student leaves alone; give it as teacher_lora")
-    for k, net in enumerate(experts):
-        file = Path(files[0] if len(files) == 1 else files[k])
-        reading = reading_of(file, teacher.pipeline, teacher.name)
-        _apply_change(teacher, net, _read_change(teacher, net, file, reading))
-        report(file, reading)
+    return FineTune(_without_unused_ranks(change.factors), change.dense)
 
 
 def from_model(teacher: PipelineTeacher, source: ModelSource, net: nn.Module, level: float) -> None:
@@ -88,7 +169,7 @@ def _from_lora_student(
     assert student.lora
     pipeline_students.check_base(teacher, folder, student)
     if student.lora.on[expert] != transformer:  # `on` has the index of the transformer that each file adapts
-        raise ValueError("its experts sit on other transformers of the teacher; use its method and boundary")
+        raise ValueError(OTHER_TRANSFORMERS)
     change = _read_change(teacher, net, folder / student.lora.files[expert])
     # The earlier student may have been trained on a teacher with the user's LoRA merged in (the setting teacher_lora).
     # Its file then includes that LoRA. The new teacher must have the same LoRA, which must not be applied twice.
@@ -96,7 +177,7 @@ def _from_lora_student(
         is_same = recorded.items() <= (teacher.fine_tune or {}).items()  # only what is recorded can be compared
         if not is_same:
             raise ValueError(f"it was trained with teacher_lora {', '.join(recorded['files'])}; set the same")
-        change = _without_fine_tune(change, teacher.merged[transformer])
+        change = _without_fine_tune(change, teacher, transformer)
     _apply_change(teacher, net, change)
 
 
@@ -105,20 +186,33 @@ def _read_change(teacher: PipelineTeacher, net: nn.Module, file: Path, reading: 
     return merge_file(base_of(net), file, 1.0, dry=True, convert=converter(teacher.pipeline), reading=reading)
 
 
-def _without_fine_tune(change: FineTune, fine_tune: FineTune) -> FineTune:
+def _without_fine_tune(change: FineTune, teacher: PipelineTeacher, transformer: int) -> FineTune:
     """Return the part of a student's `change` that the student has learnt itself.
 
-    Along their rank, the factors in a student's file hold first the teacher's `fine_tune`, then the student's own
-    factors, and then zeros as padding. The teacher has that fine-tune merged in already.
+    Along their rank, the factors in a student's file hold first those of the teacher's LoRA, and then the student's
+    own. The teacher's transformer with this index has that LoRA merged in already.
     """
+    for name in change.dense:  # a file for ComfyUI has no factors for a weight that has a dense difference
+        layer = name.removesuffix(".weight")
+        if layer not in change.factors and re.fullmatch(teacher.adapted_layers, layer):
+            raise ValueError("it has added the student to its teacher_lora; give the files expert_K.safetensors")
+    teachers_factors = _without_unused_ranks(teacher.merged[transformer].factors)
     factors = {}
-    for path, (a, b) in change.factors.items():
-        teacher_rank = len(fine_tune.factors[path][0]) if path in fine_tune.factors else 0
-        student_a, student_b = a[teacher_rank:], b[:, teacher_rank:]
-        is_not_padding = student_b.any(0).flatten()
-        if is_not_padding.any():
-            factors[path] = student_a[is_not_padding], student_b[:, is_not_padding]
+    for path, (a, b) in _without_unused_ranks(change.factors).items():
+        teacher_rank = len(teachers_factors[path][0]) if path in teachers_factors else 0
+        if len(a) > teacher_rank:
+            factors[path] = a[teacher_rank:], b[:, teacher_rank:]
     return FineTune(factors, {})
+
+
+def _without_unused_ranks(factors: Factors) -> Factors:
+    """Drop the ranks at which B is zero. They are padding, or belong to another part of a fused layer."""
+    used_factors = {}
+    for path, (a, b) in factors.items():
+        is_used = b.any(0).flatten()
+        if is_used.any():
+            used_factors[path] = a[is_used], b[:, is_used]
+    return used_factors
 
 
 def _apply_change(teacher: PipelineTeacher, net: nn.Module, change: FineTune) -> None:

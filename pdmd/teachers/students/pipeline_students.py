@@ -23,7 +23,7 @@ from typing import Any
 import diffusers
 import torch
 from safetensors.torch import load_file, save_file
-from torch import Tensor, nn
+from torch import nn
 
 from pdmd.errors import UserError, explained, warn_once
 from pdmd.flow import shift_of
@@ -31,7 +31,7 @@ from pdmd.teachers.adapters.fine_tune import merge_file
 from pdmd.teachers.families.pipeline import PipelineTeacher
 from pdmd.teachers.interface import CONFIGURATION, Lora
 from pdmd.teachers.runtime.embeddings import load_encoder
-from pdmd.teachers.runtime.lora import Adapted, Factors, FineTune, adapt, change_encoder, padded, product
+from pdmd.teachers.runtime.lora import Adapted, Factors, FineTune, adapt, change_encoder
 from pdmd.teachers.sources.headers import has_scales
 from pdmd.teachers.sources.model_files import (
     CARD,
@@ -44,6 +44,14 @@ from pdmd.teachers.sources.model_files import (
 )
 from pdmd.teachers.sources.pipeline_folder import SMALL_SUFFIXES, PipelineFolder, variant_of
 from pdmd.teachers.sources.recorded_loras import RecordedLoras
+from pdmd.teachers.students.comfyui import comfyui_support
+from pdmd.teachers.students.lora_formats import (
+    DIFFERENCES,
+    in_diffusers_names,
+    in_other_names,
+    in_precision,
+    other_formats,
+)
 from pdmd.teachers.students.model_card import card, holds_all_experts, public_name, stated_name
 from pdmd.teachers.students.other_programs import SCALED, other_programs
 from pdmd.teachers.students.publishing import clean_configurations, copy_weights_file, without_teachers_path
@@ -51,8 +59,6 @@ from pdmd.upgrade.identities import identities_of
 
 #: Splits a key of a LoRA file for diffusers into the pipeline's part, and the tensor's name in that part.
 DIFFUSERS_KEY = re.compile(r"(?:(transformer|unet|text_encoder(?:_\d)?)\.)?(.*)", re.DOTALL)
-#: What ComfyUI calls the difference of a layer's weight and bias.
-DIFFERENCES = {"weight": "diff", "bias": "diff_b"}
 
 
 def save(
@@ -228,6 +234,7 @@ def save_lora(
     student: StudentFile,
     to: Path,
     with_weights: bool = True,
+    dtype: torch.dtype = torch.float32,
 ) -> None:
     """Write a LoRA student's folder: its LoRA files, student.json, the files for other programs, and the model card.
 
@@ -238,14 +245,18 @@ def save_lora(
     student = without_teachers_path(student)
     teacher.save_scheduler(student.grid, to)
     clean_configurations(to)
+    support = comfyui_support(teacher, student)
+    files = [f"expert_{k + 1}.safetensors" for k in range(len(transformer_of_expert))]
     for k, (change, transformer) in enumerate(zip(changes, transformer_of_expert, strict=True)):
         header = _header(teacher, student, k, transformer)
         if with_weights:
-            _save_expert_files(teacher, change, header, to, f"expert_{k + 1}")
-    files = [f"expert_{k + 1}.safetensors" for k in range(len(transformer_of_expert))]
+            save_file(in_precision(in_diffusers_names(change, teacher.denoiser), dtype), to / files[k], header)
+            for suffix, names in other_formats(teacher, support).items():
+                tensors = in_other_names(change, names, teacher.experts[transformer])
+                save_file(in_precision(tensors, dtype), to / f"expert_{k + 1}{suffix}.safetensors", header)
     student = replace(student, lora=LoraFiles(base_name, files, transformer_of_expert))
     student.write(to)
-    program_files, instructions = other_programs(teacher, student, transformer_of_expert)
+    program_files, instructions = other_programs(teacher, student, transformer_of_expert, support)
     for file, content in program_files.items():
         (to / file).write_text(json.dumps(content, indent=1) + "\n")
     (to / CARD).write_text(card(teacher, student, "lora", instructions), encoding="utf-8")
@@ -269,50 +280,6 @@ def _header(teacher: PipelineTeacher, student: StudentFile, k: int, transformer:
     return {"pdmd": json.dumps(description)}
 
 
-def _save_expert_files(teacher: PipelineTeacher, change: FineTune, header: dict[str, str], to: Path, stem: str) -> None:
-    """Write one expert as STEM.safetensors with diffusers' layer names, and again in the formats of other programs.
-
-    The teacher lists those formats. Usually there is one, STEM_comfyui.safetensors for ComfyUI. DiffSynth-Studio gets
-    its own file if it cannot read ComfyUI's.
-    """
-    # Each format has the suffix of its file's name, the prefix of its layers, and the replacements in their names.
-    formats: list[tuple[str, str, Mapping[str, str]]] = [("", f"{teacher.denoiser}.", {})]
-    formats += [(suffix, prefix, teacher.comfyui_names) for suffix, prefix in teacher.lora_formats.items()]
-    for suffix, prefix, replacements in formats:
-        has_comfyui_format = suffix != ""
-        tensors = {}
-        for key, x in _lora_tensors(change, fold_factors=has_comfyui_format).items():
-            tensors[prefix + _renamed(key, replacements)] = x.cpu().contiguous()
-        for encoder, encoder_change in change.encoders.items():
-            for key, x in _lora_tensors(encoder_change, fold_factors=has_comfyui_format).items():
-                tensors[f"{encoder}.{key}"] = x.contiguous()
-        save_file(tensors, to / f"{stem}{suffix}.safetensors", metadata=header)
-
-
-def _lora_tensors(change: FineTune, fold_factors: bool) -> dict[str, Tensor]:
-    """Return one network's tensors for a LoRA file: low-rank factors, and dense differences in ComfyUI's format.
-
-    A weight may have both, but ComfyUI accepts only one change per parameter. With `fold_factors`, the factors of such
-    a weight are therefore multiplied out and added to its dense difference.
-    """
-    tensors: dict[str, Tensor] = {}
-    factors = padded(change.factors)
-    for layer, (a, b) in factors.items():
-        is_folded = fold_factors and f"{layer}.weight" in change.dense
-        if not is_folded:
-            tensors |= {f"{layer}.lora_A.weight": a, f"{layer}.lora_B.weight": b}
-    for name, x in change.dense.items():
-        layer, _, kind = name.rpartition(".")
-        if fold_factors and kind == "weight" and layer in factors:
-            a, b = factors[layer]
-            x = x.cpu().float() + product(a.cpu(), b.cpu())
-        if kind in DIFFERENCES:
-            tensors[f"{layer}.{DIFFERENCES[kind]}"] = x
-        else:  # a parameter that belongs to no layer, such as a scale-shift table
-            tensors[f"{name}.diff"] = x
-    return tensors
-
-
 def read_lora(file: Path, names: Collection[str]) -> FineTune:
     """Read the change that a student's expert_K.safetensors makes. Raises KeyError if a factor is missing.
 
@@ -328,7 +295,7 @@ def read_lora(file: Path, names: Collection[str]) -> FineTune:
         network_change = change.encoders.setdefault(network, FineTune({}, {})) if is_encoder else change
         if key.endswith(".lora_A.weight"):
             b = tensors[stored_key.replace(".lora_A.", ".lora_B.")]
-            network_change.factors[key.removesuffix(".lora_A.weight")] = x, b
+            network_change.factors[key.removesuffix(".lora_A.weight")] = x.float(), b.float()
         elif ".lora_" not in key:  # a dense difference
             layer, _, suffix = key.rpartition(".")
             name = f"{layer}.{kind_by_suffix[suffix]}"
@@ -337,12 +304,6 @@ def read_lora(file: Path, names: Collection[str]) -> FineTune:
                 name = layer
             network_change.dense[name] = x
     return change
-
-
-def _renamed(name: str, replacements: Mapping[str, str]) -> str:
-    for old, new in replacements.items():
-        name = name.replace(old, new)
-    return name
 
 
 def check_base(base: PipelineTeacher, folder: Path, student: StudentFile) -> None:

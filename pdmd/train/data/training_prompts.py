@@ -22,7 +22,7 @@ from pdmd.domains import domain_of
 from pdmd.errors import UserError, during
 from pdmd.io.console.once import log_once_per_command
 from pdmd.io.console.progress import Update, add_bar, progress_bars
-from pdmd.io.prompt_files.prompt_file import Log, Row, read_rows
+from pdmd.io.prompt_files.prompt_file import Log, Row, placeholder_problem, read_rows
 from pdmd.teachers import MIXTURE, MODULE, UNCONDITIONAL, Cond, Prompts, Teacher
 from pdmd.teachers.input_images import each_image
 from pdmd.teachers.prompt_text import prompt_warnings
@@ -56,6 +56,8 @@ def _read_prompts(config: Config, teacher: Teacher, warn: Log | None) -> Prompts
     """Read and check a run's file of prompts. `warn` gets warnings about text that is not trained on."""
     path = Path(config.prompts)
     all_rows = read_rows(path, warn)
+    if problem := placeholder_problem(all_rows):
+        raise UserError(problem)
     check_columns_are_used(teacher, all_rows, path)
     rows = training_subset(all_rows, config)
     if len(rows) < len(all_rows):
@@ -88,10 +90,10 @@ def _read_as_begun(
                 return prompts
         return None
 
-    with contextlib.suppress(UserError):
-        if prompts := prompts_if_matching(training_subset(read_rows(path), config)):
-            return prompts
-    return prompts_of_file(path, prompts_if_matching, teacher.first_frames, warn)
+    def subset_or_all(rows: Sequence[Row]) -> dict[int, Prompts] | None:
+        return prompts_if_matching(training_subset(rows, config)) or prompts_if_matching(rows)
+
+    return prompts_of_file(path, subset_or_all, teacher.first_frames, warn)
 
 
 def _default_prompts(

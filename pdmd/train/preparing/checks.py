@@ -29,7 +29,7 @@ from pdmd.teachers.load import check_sampling_keys
 from pdmd.teachers.optional_inputs import empty_inputs_note
 from pdmd.teachers.sources.download import check_own_files
 from pdmd.teachers.sources.find import find_model
-from pdmd.teachers.sources.lora_files import Loras, lora_paths
+from pdmd.teachers.sources.lora_files import Loras, is_on_disk, lora_paths
 from pdmd.teachers.sources.model_source import ModelSource
 from pdmd.teachers.sources.name_checks import check_name
 from pdmd.teachers.sources.run_layout import names_checkpoint
@@ -128,6 +128,7 @@ def check_without_weights(source: ModelSource, config: Config, has_begun: bool, 
     then, and are not checked again.
     """
     from pdmd.teachers.adapters.fine_tune import check_fit, report_planned  # loads diffusers
+    from pdmd.teachers.students.pipeline_start import route_files
 
     # Build the teacher without its weights, and check the sizes, the noise levels and the LoRA files against it.
     check_sampling_keys(source)
@@ -149,6 +150,8 @@ def check_without_weights(source: ModelSource, config: Config, has_begun: bool, 
         _check_start(config)
         if Path(config.start_from).is_dir():  # a model on the hub is not examined
             source = with_loras_of_start(source, config)
+        elif config.start_from.endswith(".safetensors"):
+            route_files(lora_paths(config.start_from), teacher)
     report_planned(config.lora_files, teacher.pipeline, teacher.name, source.recorded_loras)
     if not has_begun:
         _check_prompts(config, teacher)
@@ -216,7 +219,7 @@ def _check_start(config: Config) -> None:
         return
     if name.endswith(".safetensors"):
         for file in lora_paths(name):
-            if not Path(file).is_file():
+            if is_on_disk(file) and not Path(file).is_file():
                 raise UserError(f"cannot read start_from {file}: there is no such file")
         return
     check_name(name)

@@ -13,6 +13,7 @@ A "family" is pdmd's hand-written class for one architecture, such as `Wan`. The
 pipeline, by running the pipeline's own code. pdmd.json is the file of a model's settings.
 """
 
+import math
 import re
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
@@ -274,7 +275,10 @@ class GuidanceConvention:
             return {self.argument: self._value(guidance)} if self.argument else {}
         if len(guidance) > len(self.arguments_of_experts):
             raise OptionError(f"{self.pipeline_name} does not take {len(guidance)} guidance weights; give one")
-        return dict(zip(self.arguments_of_experts, guidance, strict=False))
+        scales = [1.0 if scale in GUIDANCE_OFF else scale for scale in guidance]
+        if scales[0] == 1 and max(scales) > 1:  # Wan's pipeline guides no expert unless the first scale is above 1
+            scales[0] = math.nextafter(1.0, 2.0)
+        return dict(zip(self.arguments_of_experts, scales, strict=False))
 
     def _value(self, guidance: float) -> float:
         return 0.0 if guidance in GUIDANCE_OFF and self.offset else guidance - self.offset

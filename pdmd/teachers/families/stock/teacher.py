@@ -470,11 +470,6 @@ class StockTeacher(PipelineTeacher):
     def guidance_convention(self) -> arguments.GuidanceConvention:
         return arguments.GuidanceConvention.of(self.pipeline_class)
 
-    @property
-    def lora_formats(self) -> dict[str, str]:
-        """No extra files are written, because other programs' names for the layers are not known."""
-        return {}
-
     def as_student(self, source: ModelSource, overrides: Mapping[str, Any]) -> PipelineTeacher:
         assert source.student
         self.pipeline.scheduler = self.scheduler(source.student.grid)
