@@ -26,7 +26,7 @@ from pdmd.media import read_video
 from pdmd.sample import load_model
 from pdmd.teachers.adapters.original_names import original_name
 from pdmd.teachers.families.pipeline import PipelineTeacher
-from pdmd.teachers.runtime.lora import FineTune, base_of
+from pdmd.teachers.runtime.lora import FineTune
 from pdmd.teachers.students.comfyui_models import comfyui_model
 from pdmd.teachers.students.lora_formats import in_other_names
 from tests.comfyui import models
@@ -44,6 +44,8 @@ FINE_TUNED = "wan2.1-i2v qwen-image z-image flux2-klein sd15-whole sdxl flux1 hu
 #: The folder of each loader's file in ComfyUI's models/, by the name of the loader's input.
 FOLDERS = {"unet_name": "diffusion_models", "ckpt_name": "checkpoints", "vae_name": "vae", "lora_name": "loras"}
 FOLDERS |= dict.fromkeys(["clip_name", "clip_name1", "clip_name2"], "text_encoders")
+#: Where the checkpoints of SD 1.5 and SDXL have a text encoder.
+SD_ENCODERS = "cond_stage_model", "conditioner.embedders.0.transformer.text_model"
 
 
 @pytest.fixture
@@ -86,7 +88,7 @@ def test_comfyui_gives_pdmds_latents(name: str, is_fine_tuned: bool, folder: Pat
     cond = student.teacher.encode([PROMPT], [image])
     with torch.no_grad():
         ours = student.flow(noise, cond)
-        student.experts = [base_of(expert) for expert in student.experts]
+        student.experts = [denoisers(pipeline)[0], denoisers(pipeline)[-1]]
         without_lora = student.flow(noise, cond)
     error, effect = distance(theirs, ours), distance(without_lora, ours)
     title = f"{name} with a teacher's LoRA" if is_fine_tuned else name
@@ -138,7 +140,10 @@ def prepare(comfy: Path, out: Path, model: Model, pipeline: Any, published: nn.M
                 save_file(original_checkpoint(pipeline), file)
             elif key in ("unet_name", "ckpt_name"):
                 prefix = "model.diffusion_model." if key == "ckpt_name" else ""
-                save_file({prefix + name: x for name, x in original_tensors(next(nets), model).items()}, file)
+                tensors = {prefix + name: x for name, x in original_tensors(next(nets), model).items()}
+                if model.layout is None:  # ComfyUI asks for the text encoder only if the checkpoint has such a tensor
+                    tensors |= {f"{encoder}.stand_in": torch.zeros(1) for encoder in SD_ENCODERS}
+                save_file(tensors, file)
             else:  # a stand-in's file, or one that the runner writes
                 save_file({}, file)
             if key == "vae_name" and "autoencoder" not in model.stand_ins:
@@ -172,8 +177,8 @@ def conditions(pipeline: Any, model: Model, image: np.ndarray) -> dict[str, Tens
             tensors["pooled_output"] = encoded[2]
         case "flux1":
             tensors["pooled_output"] = encoded[1]
-        case "hunyuan_video":
-            tensors |= {"pooled_output": encoded[1], "attention_mask": encoded[2].long()}
+        case "hunyuan_video":  # ComfyUI's encoder does not pad this prompt
+            tensors = {"embeds": encoded[0][encoded[2].bool()][None], "pooled_output": encoded[1]}
         case "ltx":
             tensors["attention_mask"] = encoded[1].long()
 

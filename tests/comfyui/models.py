@@ -25,6 +25,8 @@ from tests.support import stock_pipelines as tiny
 from tests.support.stock_pipelines import SD_BETAS, Built, clip_text, image_autoencoder, t5, tokenizer
 
 ONE_HEAD = {"num_attention_heads": 1, "attention_head_dim": 128}
+#: ComfyUI and diffusers agree on the width of its time embedding only from a `dim` of 1024 on.
+Z_IMAGE = {"dim": 1152, "n_heads": 9, "n_kv_heads": 9, "n_layers": 1, "cap_feat_dim": tiny.WIDTH}
 IMAGE = {"height": 64, "width": 96, "steps": 2}
 CLIP = IMAGE | {"frames": 9}
 
@@ -67,7 +69,7 @@ def flux_autoencoder() -> nn.Module:
 
 
 def z_image() -> Built:
-    net = diffusers.ZImageTransformer2DModel(dim=384, n_heads=3, n_kv_heads=3, n_layers=2, cap_feat_dim=tiny.WIDTH)
+    net = diffusers.ZImageTransformer2DModel(**Z_IMAGE)
     encoder = tiny.language_model(transformers.Qwen3Model)
     return diffusers.ZImagePipeline(tiny.shifted_flow(6.0), flux_autoencoder(), encoder, tokenizer(512), net), IMAGE
 
@@ -212,7 +214,7 @@ MODELS = {
     ),
     "z-image": Model(
         "z-image", z_image, published_net("z-image"), layouts.Z_IMAGE, (16, 8, 12), lambda x: x[:, :, None],
-        sizes={"dim": 384, "n_heads": 3, "n_kv_heads": 3, "n_layers": 2, "cap_feat_dim": tiny.WIDTH},
+        sizes=Z_IMAGE,
     ),
     "flux2-klein": Model(
         "flux2-klein", flux2_klein, published_net("flux.2-klein-base-4b"), layouts.FLUX2, (128, 4, 6), klein_latent
