@@ -26,7 +26,7 @@ ONLY_ONCE = {
     "--base": "run a command for each base",
     "--suite": "run a command for each suite",
 }
-TWO_SCALES = """to give each of Wan2.2's transformers a scale, write "guidance": [3.5, 1] into a pdmd.json"""
+TWO_SCALES = """for Wan2.2's two transformers, write "guidance": [3.5, 1] into a pdmd.json"""
 
 
 @dataclass(frozen=True)

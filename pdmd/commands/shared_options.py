@@ -7,16 +7,16 @@ A help text may end with its default in brackets, after two spaces. help.py prin
 from pathlib import Path
 from typing import Annotated
 
-from typer import BadParameter, Option
+from typer import Option
 
 from pdmd.commands.repeats import TWO_SCALES
+from pdmd.errors import UserError
 
 
 def _one_scale(text: str) -> float:
-    try:
-        return float(text)
-    except ValueError:
-        raise BadParameter(f"{text!r} is not a valid number" + (f"; {TWO_SCALES}" if "," in text else "")) from None
+    if "," in text:
+        raise UserError(f"--guidance {text}: give one number, or {TWO_SCALES}")
+    return float(text)
 
 
 DEVICES = "cpu, cuda, a particular GPU such as cuda:1, or the untested mps (Apple) and xpu (Intel)"

@@ -336,7 +336,7 @@ def test_what_is_not_a_prompt_is_left_out_and_named(tmp_path, name, content, not
 def test_a_run_of_the_last_release_finds_its_prompts_again(tmp_path):
     (tmp_path / "p.txt").write_text("1.png\ta\u00a0cat <lora:ink:0.8> --ar 16:9\n", encoding="utf-8")
     readings = [read(tmp_path / "p.txt")[0][1]["text"] for read in READINGS]
-    assert readings[:4] == ["a cat", "a cat", "1.png a cat", "1.png\ta\u00a0cat <lora:ink:0.8>"]
+    assert readings[:5] == ["a cat", "a cat", "a cat", "1.png a cat", "1.png\ta\u00a0cat <lora:ink:0.8>"]
 
 
 def test_folders_may_have_subfolders_or_lists(tmp_path):
@@ -407,7 +407,7 @@ def test_any_run_of_bars_separates_an_image_from_its_prompt(tmp_path, bars: str)
 def test_a_run_that_began_with_bars_in_its_prompts_can_find_them_again(tmp_path) -> None:
     file = tmp_path / "list.txt"
     file.write_text("1.jpg|||a cat\n")
-    assert READINGS[1](file)[0][1] == {"file_name": "1.jpg", "text": "||a cat"}
+    assert READINGS[2](file)[0][1] == {"file_name": "1.jpg", "text": "||a cat"}
 
 
 @pytest.mark.parametrize(

@@ -17,7 +17,7 @@ PROMPT = "--prompt", "a red circle"
 def test_two_scales_on_the_command_line_lead_to_the_pdmd_json(tiny, cli, refused, capfd):
     sample = "sample", tiny("wan2.2"), *PROMPT, "--steps=2"
     assert '"guidance": [3.5, 1]' in refused(*sample, "--guidance=3.5,1")
-    assert "pdmd.json" not in refused(*sample, "--guidance=much")
+    assert cli(*sample, "--guidance=much") == 2
     assert cli(*sample, "--guidance=3.5", "--guidance=1") == 0
     assert '"guidance": [3.5, 1]' in capfd.readouterr().err
 
