@@ -7,7 +7,7 @@ A help text may end with its default in brackets, after two spaces. help.py prin
 from pathlib import Path
 from typing import Annotated
 
-from typer import Option
+from typer import BadParameter, Option
 
 from pdmd.commands.repeats import TWO_SCALES
 from pdmd.errors import UserError
@@ -16,7 +16,10 @@ from pdmd.errors import UserError
 def _one_scale(text: str) -> float:
     if "," in text:
         raise UserError(f"--guidance {text}: give one number, or {TWO_SCALES}")
-    return float(text)
+    try:
+        return float(text)
+    except ValueError:
+        raise BadParameter(f"{text!r} is not a valid number.") from None
 
 
 DEVICES = "cpu, cuda, a particular GPU such as cuda:1, or the untested mps (Apple) and xpu (Intel)"
