@@ -69,7 +69,7 @@ def by_its_card(folder: Path, base: Path, teacher, count: int = 2) -> Tensor:
     """Latents of the first `count` PROMPTS by the example in a model card, on the CPU, in float32, from the noise of
     pdmd's own. A second call must give the same."""
     code = (folder / "README.md").read_text().partition("or newer:\n")[2]
-    code = textwrap.dedent(re.split("###|The scheduler", code)[0])
+    code = textwrap.dedent(re.split("###|The scheduler|Do not call", code)[0])
     code = re.sub(r"\n.*(pipe\()((?:image|prompt).*\))\.(frames|images)\[0\].*", r"\nmade = \1**MORE, \2", code)
     noised = {"latents": stock_noise(teacher, noise(teacher, [3, 4][:count], teacher.frames)), "output_type": "latent"}
     made = {"BASE": base, "FOLDER": folder, "PROMPT": PROMPTS[:count], "MORE": noised}
