@@ -1,5 +1,7 @@
 """Gives a transformer's tensors the names of its makers' code, which ComfyUI reads. These tables are not pdmd's."""
 
+import re
+
 import torch
 from torch import Tensor
 
@@ -66,10 +68,17 @@ HUNYUAN_VIDEO = {
 def in_original_layout(tensors: Tensors, rules: dict[str, str]) -> Tensors:
     """A transformer's tensors as its makers store them. Fused layers have the order queries, keys, values, MLP."""
     original = Tensors()
-    for name in sorted(tensors, key=lambda name: "proj_mlp" in name):
+    for name in sorted(tensors, key=_place_in_fused_layer):
         x, new_name = tensors[name], renamed(name, rules)
         if name.startswith("norm_out.linear") and name != new_name:  # the original has the shift before the scale
             scale, shift = x.chunk(2)
             x = torch.cat([shift, scale])
         original[new_name] = torch.cat([original[new_name], x]) if new_name in original else x
     return original
+
+
+def _place_in_fused_layer(name: str) -> int:
+    for place, part in enumerate(("to_k|add_k", "to_v|add_v", "proj_mlp"), start=1):
+        if re.search(part, name):
+            return place
+    return 0
