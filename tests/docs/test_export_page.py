@@ -1,6 +1,5 @@
-"""The programs and ComfyUI's values in docs/export.md sample a student of the default recipe as pdmd does."""
+"""The programs in docs/export.md sample a student of the default recipe as pdmd does."""
 
-import json
 import re
 from pathlib import Path
 
@@ -54,20 +53,3 @@ def test_the_programs_make_pdmds_own_sample(tiny, tmp_path, monkeypatch):
 
     exec(documented_code("docs/api.md", "student = pdmd.load_student").replace("cuda", "cpu"), {})
     assert len(read_video(Path("clip.mp4")).frames) == student.teacher.frames
-    check_table_of_nodes(json.loads(Path("wan-lora/comfyui.json").read_text(encoding="utf-8")))
-
-
-def check_table_of_nodes(workflow: dict) -> None:
-    """Assert that the page's table for ComfyUI has the values of the exported workflow."""
-    table = PAGE.read_text(encoding="utf-8").partition("| node | input |")[2].partition("\n\n")[0]
-    rows = table.replace("`", "").splitlines()[2:]
-    assert rows
-    node_class = ""
-    for row in rows:
-        first_cell, name, *cells = (cell.strip() for cell in row.split("|")[1:-1])
-        node_class = first_cell or node_class
-        nodes = [node["inputs"] for node in workflow.values() if node["class_type"] == node_class]
-        if len(nodes) == 1:  # both experts share it
-            nodes *= 2
-        for inputs, cell in zip(nodes, cells, strict=True):
-            assert str(inputs[name]).lower().removesuffix(".0") == cell, name

@@ -222,5 +222,5 @@ def _add_samplers(
 
 def _add_sigmas(graph: _Graph, title: str, sigmas: Sequence[float]) -> Link:
     """Add a node that lists noise levels. It reads no exponents, so the numbers are written out."""
-    numbers = [f"{sigma:.8f}".rstrip("0").rstrip(".") for sigma in sigmas]
+    numbers = [f"{sigma:.7f}".rstrip("0").rstrip(".") for sigma in sigmas]
     return graph.add("ManualSigmas", title, sigmas=", ".join(numbers))
