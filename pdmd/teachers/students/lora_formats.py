@@ -64,7 +64,7 @@ def _with_one_rank(change: FineTune) -> FineTune:
 
 def _tensors(change: FineTune, prefix: str) -> dict[str, Tensor]:
     """Return one network's tensors for a LoRA file: low-rank factors, and dense differences in ComfyUI's format."""
-    tensors = {}
+    tensors: dict[str, Tensor] = {}
     for layer, (a, b) in change.factors.items():
         tensors |= {f"{prefix}{layer}.lora_A.weight": a, f"{prefix}{layer}.lora_B.weight": b}
     for name, x in change.dense.items():
