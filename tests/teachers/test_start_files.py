@@ -75,3 +75,15 @@ def test_the_teachers_lora_is_taken_out_of_a_students_files(name, suffix, wan_fo
         started(load_teacher(str(base)), *files)
     with pytest.raises(UserError, match="twice"):
         started(teacher, style)
+
+
+def test_a_dense_change_by_the_teachers_lora_needs_the_files_for_diffusers(wan_folder, tmp_path):
+    """In ComfyUI's file, the student's factors for that weight are added to the difference."""
+    style = str(tmp_path / "ink.safetensors")
+    save_file({f"{LAYER}.diff": torch.full((24, 24), 0.1)}, style)
+    student = write_student(wan_folder, tmp_path / "student", [style])
+    teacher = load_teacher(str(wan_folder), lora=[style])
+    with pytest.raises(UserError, match=r"expert_K\.safetensors"):
+        started(teacher, *student.glob("expert_?_comfyui.safetensors"))
+    expected = [changes_of(trained_adapter(teacher, k, spread=0.3)) for k in range(2)]
+    torch.testing.assert_close(started(teacher, *student.glob("expert_?.safetensors")), expected)

@@ -127,7 +127,7 @@ def read_changes(
         if not (math.isfinite(scale.of_layer(layer)) and all(x.isfinite().all() for x in by_role.values())):
             raise ValueError(f"its change of {layer} is not finite (NaN or infinite)")
         by_role = {role: x.to(device) for role, x in by_role.items()}
-        for part, change in _pop_layer_changes(layer, by_role, scale).items():
+        for part, change in _pop_layer_changes(layer, by_role, scale):
             yield layer, part, change
     if lokr_alphas:
         log_once_per_command(f"LoRA {file}: a LoKr of whole matrices does not use {first_and_count(lokr_alphas)}")
@@ -211,7 +211,7 @@ def _split_key(stored_key: str) -> tuple[str, str]:
     return layer, ALIASES.get(role, role) + bias_suffix
 
 
-def _pop_layer_changes(layer: str, by_role: dict[str, Tensor], scale: Scale) -> dict[str, ParameterChange]:
+def _pop_layer_changes(layer: str, by_role: dict[str, Tensor], scale: Scale) -> list[tuple[str, ParameterChange]]:
     """Return the changes of a layer's "weight" and "bias", from the layer's tensors.
 
     The tensors that are used are removed from `by_role`. Raises ValueError if any is left.
@@ -232,9 +232,12 @@ def _pop_layer_changes(layer: str, by_role: dict[str, Tensor], scale: Scale) -> 
     for part in "weight", "bias":  # a whole new parameter
         if part in by_role and part not in changes:
             changes[part] = ParameterChange(by_role.pop(part), is_new=True)
+    all_changes = list(changes.items())
+    if "diff" in by_role and weight_change and weight_change.factors:  # a student's factors, and its teacher's LoRA
+        all_changes.append(("weight", ParameterChange(by_role.pop("diff"))))
     if by_role:
         raise ValueError(f"it has {layer}.{min(by_role)}, which does not go with the rest of that layer")
-    return changes
+    return all_changes
 
 
 def _pop_factor_product(by_role: dict[str, Tensor], scale: float) -> ParameterChange | None:
