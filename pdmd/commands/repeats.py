@@ -29,6 +29,7 @@ ONLY_ONCE = {
     "--base": "run a command for each base",
     "--suite": "run a command for each suite",
 }
+TWO_SCALES = """for Wan2.2's two transformers, write "guidance": [3.5, 1] into a pdmd.json"""
 
 
 @dataclass(frozen=True)
@@ -75,7 +76,8 @@ def check_repeats(command: str, parameters: Sequence[Any], words: Sequence[str],
         if ignored and name in ONLY_ONCE:
             raise UserError(f"{names} and {used.typed}: pdmd takes only one; drop one, or {ONLY_ONCE[name]}")
         if ignored and _is_reporting_process(parsed):
-            warn(f"pdmd ignores {names}, because {used.typed} is given too; give only the one that you mean")
+            remedy = f"give only one, or {TWO_SCALES}" if name == "--guidance" else "give only the one that you mean"
+            warn(f"pdmd ignores {names}, because {used.typed} is given too; {remedy}")
 
 
 def _is_reporting_process(parsed: Mapping[str, Any]) -> bool:

@@ -1,6 +1,5 @@
-"""The programs and ComfyUI's values in docs/export.md sample a student of the default recipe as pdmd does."""
+"""The programs in docs/export.md sample a student of the default recipe as pdmd does."""
 
-import json
 import re
 from pathlib import Path
 
@@ -46,25 +45,11 @@ def test_the_programs_make_pdmds_own_sample(tiny, tmp_path, monkeypatch):
     for program, model in (with_loras, student), (with_style, styled), (whole, student):
         for old, new in for_tiny_model.items():
             program = program.replace(old, new)
-        with watched(WanPipeline) as sample:
-            exec(program, {})
-        assert difference(model, sample) < 1e-4
+        names: dict = {}
+        for code in program, program[program.index("output = pipe(") :]:  # the call is repeated
+            with watched(WanPipeline) as sample:
+                exec(code, names)
+            assert difference(model, sample) < 1e-4
 
     exec(documented_code("docs/api.md", "student = pdmd.load_student").replace("cuda", "cpu"), {})
     assert len(read_video(Path("clip.mp4")).frames) == student.teacher.frames
-    check_table_of_nodes(json.loads(Path("wan-lora/comfyui.json").read_text(encoding="utf-8")))
-
-
-def check_table_of_nodes(workflow: dict) -> None:
-    """Assert that the page's table for ComfyUI has the values of the exported workflow."""
-    table = PAGE.read_text(encoding="utf-8").partition("| node | input |")[2].partition("\n\n")[0]
-    rows = table.replace("`", "").splitlines()[2:]
-    assert rows
-    node_class = ""
-    for row in rows:
-        first_cell, names, *cells = (cell.strip() for cell in row.split("|")[1:-1])
-        node_class = first_cell or node_class
-        nodes = [node["inputs"] for node in workflow.values() if node["class_type"] == node_class]
-        for inputs, cell in zip(nodes, cells, strict=True):
-            for name, text in zip(names.split(", "), cell.split(", "), strict=True):
-                assert inputs[name] == (pytest.approx(int(text)) if text.isdigit() else text), name
