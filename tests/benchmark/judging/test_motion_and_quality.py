@@ -171,7 +171,7 @@ def test_a_blurred_baseline_does_not_keep_as_much_and_its_motion_is_no_merit(tmp
     baselines = result("blurred", 1.2, 0.7, untrained=True), result("soft", 1.0, 0.9, untrained=True)
     report = joint(result("base", 1, 1), result("student", 0.95, 1), *baselines)
     assert [row[-1] for row in report.table.rows] == ["base", "passed", "FAILED", "passed"]
-    assert says(report.notes[-1], wording.NO_BASELINE_AS_GOOD, model="student")
+    assert says(report.notes[-2], wording.NO_BASELINE_AS_GOOD, model="student")
     assert "120 % (no gain)" in "".join(screen(report))
 
 

@@ -15,7 +15,7 @@ from pdmd.benchmark.judge import judge
 from pdmd.benchmark.judging.align.values import align, align_saved
 from pdmd.benchmark.judging.checks import FAILED, PASSED, exit_code, worst
 from pdmd.benchmark.judging.comparison import Comparison
-from pdmd.benchmark.judging.evidence import Outcome
+from pdmd.benchmark.judging.evidence import MissingSamples, Outcome
 from pdmd.benchmark.judging.gate_files import default_gates, parse_gates
 from pdmd.benchmark.judging.gates import decide
 from pdmd.benchmark.metrics.motion.subject_motion import ACROSS, CAMERA_X, CAMERA_Y
@@ -88,9 +88,10 @@ def extracted(file: Path, folder: Path) -> Path:
 
 
 def alarms(folder: Path) -> dict[str, str]:
-    """The status of each count that does not pass, by today's detectors."""
+    """The status of each count of artefacts that does not pass, by today's detectors."""
     comparison = judge(align(folder / "base", folder / folder.name))
-    return {count.name: count.status for count in comparison.faults if count.status != PASSED}
+    counts = [count for count in comparison.faults if not isinstance(count, MissingSamples)]
+    return {count.name: count.status for count in counts if count.status != PASSED}
 
 
 def test_no_count_holds_up_a_model_that_looks_like_its_base(results: Path) -> None:

@@ -80,10 +80,10 @@ def test_the_teacher_is_the_base_and_each_verdict_is_that_of_a_comparison(result
 
 
 def test_the_report_says_what_training_gains_over_fewer_steps(results) -> None:
-    (note,) = joint(*results.values()).notes
+    note, _on_papers_metrics = joint(*results.values()).notes
     assert says(note, wording.CHEAPEST_BASELINE, model="student", baseline="sprites-euler-16-calls")
     assert note.endswith(str(Speedup(network_calls=4, denoising=4, end_to_end=4)))
-    (none_as_good,) = joint(results["teacher"], results["euler-4"], results["student"]).notes
+    none_as_good, _ = joint(results["teacher"], results["euler-4"], results["student"]).notes
     assert none_as_good == wording.NO_BASELINE_AS_GOOD.format(nfe=4, model="student")
 
 
