@@ -177,7 +177,7 @@ def test_damaged_weights_in_the_hubs_cache_are_replaced(cli, tmp_path):
 def test_a_blind_vote_on_sets_is_told_to_leave_out_as_sets(cli, refused, tmp_path):
     write_clips(tmp_path)
     for file in (tmp_path / "student").iterdir():
-        write_video(file, read_video(file).frames // 2, 8)
+        write_video(file, 255 - read_video(file).frames, 8)
     vote = "compare", "base", "student", "--blind", "vote.html"
     assert re.search("--blind, .* need; leave out --as sets$", refused(*vote, "--as", "sets"))
     assert cli(*vote, "--report-only") == 0
