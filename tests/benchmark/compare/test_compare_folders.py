@@ -174,7 +174,7 @@ def test_seeds_count_one_by_one(tmp_path) -> None:
     ):
         assert not comparison.failed
         assert {(change.n, change.change) for change in comparison.changes} == {(10, 0)}
-        assert note in str(comparison)
+        assert note in "\n".join([*comparison.caveats, *comparison.notes])
     (student / "cat_seed0.mp4").write_bytes(b"torn")
     assert compared(base, student).failed == ["missing"]  # a tenth, though of one prompt
     assert not compared(base, one).failed
