@@ -107,7 +107,7 @@ def with_planned_seeds(request: Request) -> Request:
         is_trial = bool(request.limit) and _prompt_count(request) < base.result.planned
         base_seeds = len(base.result.made.suite.seeds) or seeds  # another tool's samples have no fixed number
         seeds = max(min(seeds, base_seeds) if is_trial else base_seeds, suite.fewest_seeds)
-    elif len(request.names) == 1 and not request.limit:
+    elif len(request.names) == 1:
         seeds = max(seeds, _seeds_with_samples(request))
     seeds = request.shard.gather(seeds)[0]  # all ranks read the earlier result before rank 0 can move it
     return request if seeds == len(suite.seeds) else replace(request, suite=suite.with_seeds(seeds))

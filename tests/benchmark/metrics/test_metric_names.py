@@ -39,7 +39,7 @@ NEWER_NAMES = [
     *("subject_motion", "subject_across_camera", "camera_x_at_subject", "camera_y_at_subject", "camera_flow"),
     *("subject_area", "swapped_colours"),
     *("still_lead", "still_start", "untracked_pixels", "untracked_share", "interval", "pair_scores", "net_flow"),
-    "user_metrics",
+    *("user_metrics", "seal"),
 ]
 
 
