@@ -66,7 +66,7 @@ UNREADABLE_GATES = "cannot read the gates {file}"
 # Advice after a comparison
 WHAT_TO_DO = "What to do"
 LOOK_AT_WORST = "look at the samples whose {metric} changed most for the worse: {prompt}"
-MORE_PROMPTS = "compare more prompts (roughly {count})"
+MORE_PROMPTS = "compare at least 20 prompts"
 OUT_OF_REACH = "judge the samples by eye"
 TEACHER_TIME = "add --with-teacher: its samples take about {seconds} s."
 

@@ -123,7 +123,8 @@ def test_it_sees_a_student_that_ignores_its_prompt_and_neither_another_draw_nor_
 def test_content_tells_wrong_prompts_from_collapse(results, tmp_path) -> None:
     seen = embeddings.load(results["base"] / embeddings.DINOV2)
     accept(tmp_path / "one", results["base"], "all prompts get the pictures of the first")
-    embeddings.save(dict.fromkeys(seen, seen["d00"]), tmp_path / "one" / embeddings.DINOV2)
+    first = {prompt: dict(zip(by_seed, seen["d00"].values(), strict=True)) for prompt, by_seed in seen.items()}
+    embeddings.save(first, tmp_path / "one" / embeddings.DINOV2)
     items = read_saved(tmp_path / "one").items
     rows = [[*items[0]], *([*(row | {"sha256": "0" * 64}).values()] for row in items)]  # other pictures
     (tmp_path / "one" / "items.csv").write_text(csv_text(rows))

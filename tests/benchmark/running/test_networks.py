@@ -93,7 +93,8 @@ def test_a_network_that_cannot_be_had_rules_out_a_pass_until_it_is_waived(stage:
     for sides in ("out/base", "out/student"), ("out/base", "student"), ("base", "student"):
         assert cli("compare", *sides, "--without=content", "--flow=dis-2") == 0
         printed = "".join(capfd.readouterr())
-        assert not any(word in printed for word in ("warning", "DINOv2", "RAFT", "--fetch", "not checked"))
+        assert not any(word in printed for word in ("warning", "DINOv2", "--fetch", "not checked"))
+        assert printed.count("RAFT") == 1  # in the line on the paper's metrics that did not run
 
 
 def test_a_base_that_could_not_get_its_network_has_to_be_measured_again(failing) -> None:
