@@ -9,13 +9,14 @@ Metrics, counts and reports all ask the ledger for their pairs, so they leave ou
     ledger.rows("optical_flow_dis")  # those that this metric compares
     ledger.gaps                      # the entries that have a cause
 
-The student's further seeds of a prompt are not in the ledger, since ../further_seeds.py judges them.
+Seeds beyond the base's usual number for a prompt are not in the ledger, since ../further_seeds.py judges them.
 """
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import Enum
 from itertools import zip_longest
+from statistics import multimode
 
 from ...artefacts.detectors import ItemRow, Samples, blank, newly_pure_noise
 from ...metrics.table import FLOW, name_by_dis, parse_name
@@ -157,13 +158,15 @@ def ledger_of(
 def _pairs(
     base: SavedResult, student: SavedResult, other_seeds: Collection[str]
 ) -> Iterator[tuple[ItemRow | None, ItemRow | None]]:
-    """Yield each sample that the student should have, and then its samples of the prompts that the base lacks."""
+    """Yield each sample that the student should have, and its samples whose partners the base should have."""
+    base_rows = grouped(base.built_in_rows, lambda row: row["id"])
     student_rows = grouped(student.built_in_rows, lambda row: row["id"])
     # Where pdmd's own rounds have sampled the student, they have decided how many seeds it gets.
     seed_count = len(student.result.made.suite.seeds) if student.result.round else None
-    for prompt, base_rows in grouped(base.built_in_rows, lambda row: row["id"]).items():
+    usual_count = max(multimode(len(rows[:seed_count]) for rows in base_rows.values()), default=0)
+    for prompt, of_prompt in base_rows.items():
         # A stored base may list a file that is no sample, such as a grid, which the student has rightly left out.
-        expected = [row for row in base_rows[:seed_count] if row["file"] not in student.not_samples]
+        expected = [row for row in of_prompt[:seed_count] if row["file"] not in student.not_samples]
         rows = student_rows.pop(prompt, [])
         if expected and prompt in other_seeds:
             for base_row, row in zip_longest(expected, rows):
@@ -171,7 +174,10 @@ def _pairs(
         else:
             by_seed = {row["seed"]: row for row in rows}
             for base_row in expected:
-                yield base_row, by_seed.get(base_row["seed"])
+                yield base_row, by_seed.pop(base_row["seed"], None)
+            lacking_count = max(0, usual_count - len(of_prompt))
+            for row in list(by_seed.values())[:lacking_count]:
+                yield None, row
     for rows in student_rows.values():
         for row in rows:
             yield None, row

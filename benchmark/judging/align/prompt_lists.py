@@ -30,9 +30,10 @@ def check_lists_overlap(base: SavedResult, student: SavedResult, student_texts: 
     """Raise UserError if two lists have no prompt in common. `student_texts` has the student's prompts by id."""
     base_texts = base.first("prompt")
     if have_other_lists(base.result, student.result) and set(base_texts.values()).isdisjoint(student_texts.values()):
-        key, text = next(iter(student_texts.items()), ("1", "none"))
+        firsts = (next(iter(texts.values()), "") for texts in (base_texts, student_texts))
+        in_base, in_student = map(repr, firsts)
         advice = "no prompt is in both lists, so benchmark both models with the same --prompts"
-        raise not_comparable(f"the text of prompt {key}", base_texts.get(key, "none"), text, base, student, advice)
+        raise not_comparable("the first prompt", in_base, in_student, base, student, advice)
 
 
 def with_ids_by_text(base: SavedResult, student: SavedResult) -> SavedResult:

@@ -370,7 +370,7 @@ def test_a_file_of_prompts_counts_by_its_prompts(line, code, project, released, 
     edited = Checkout(prompt_line=line)
     assert run(Job(), edited, project) == [code]
     assert run(Job(compare=()), edited, project) == [0, code]
-    assert capfd.readouterr().err.count("the text of prompt p001 differs") == (2 if code else 0)
+    assert capfd.readouterr().err.count("the first prompt differs") == (2 if code else 0)
     assert cli("bench", f"--media={released}/out/{FUNCTION}", f"--prompts={project}/prompts.txt") == code
 
 

@@ -81,11 +81,11 @@ def test_a_missing_baseline_gets_the_commands_that_make_it(cli, refused, capfd, 
     options = "--model=mine.py:make", "--limit=4", "--flow=dis-2", "--without=content"
     job = "bench", "--base", "my baseline", *options, "--junit=gates.xml", "--until-decided"
     measure, accept = refused(*job).rpartition("run: ")[2].split(" && ")
-    assert shlex.split(measure) == ["pdmd", "bench", *options, "--seeds", "4"]
+    assert shlex.split(measure) == ["pdmd", "bench", *options, "--seeds", "max"]
     for command in measure, accept:
         assert cli(*shlex.split(command)[1:]) == 0
     assert cli(*job) == 0
-    assert "it is unchanged" in capfd.readouterr().out  # although the job has needed only one of the four seeds
+    assert "it is unchanged" in capfd.readouterr().out
 
 
 def test_without_a_model_it_judges_the_newest_run_against_its_teacher(cli, capfd) -> None:

@@ -126,6 +126,19 @@ def test_no_mix_of_causes_hides_more_bad_samples_than_the_limit(seed: int, compa
     assert not compare([HIDING_PLACES[cause] for cause in causes]).passed, causes
 
 
+@pytest.mark.parametrize(("lacking", "verdict"), [(LIMIT, "passed"), (LIMIT + 1, "undecided")])
+def test_a_seed_that_the_base_lacks_for_some_prompts_has_no_partner(lacking: int, verdict: str, tmp_path) -> None:
+    for side, kind in ("base", "base"), ("student", "sound"):
+        for scene in range(CLIPS):
+            number, seed = divmod(scene, 2)
+            if side == "student" or seed == 1 or number >= lacking:
+                clip = KINDS[kind](scene).astype(np.uint8)
+                write_video(tmp_path / side / f"{NAMES[number]}_seed{seed}.mp4", clip, 8)
+    comparison = pdmd.compare(tmp_path / "base", tmp_path / "student", flow="dis-2", out=tmp_path / "out", quiet=True)
+    assert [gap.cause for gap in comparison.ledger.gaps] == [Cause.NO_PARTNER] * lacking
+    assert comparison.verdict == verdict
+
+
 @pytest.mark.parametrize("seed", range(12))
 def test_damage_to_the_base_never_fails_a_sound_student(seed: int, compare: Compare) -> None:
     rng = Random(seed)

@@ -99,7 +99,7 @@ def test_ruining_a_clip_of_the_base_only_leaves_its_prompt_out(aligned, fault: s
             assert with_ruin.base == pytest.approx(without.base[is_other])
             assert with_ruin.student == pytest.approx(without.student[is_other])
         assert judge(ruined).verdict == judge(others).verdict
-        assert any(ruined.results.base.items[position]["file"] in note for note in judge(ruined).notes)
+        assert [gap.row["file"] for gap in ruined.results.ledger.gaps] == [ruined.results.base.items[position]["file"]]
 
 
 def verdict_of_counts(base: dict[str, np.ndarray], student: dict[str, np.ndarray]) -> str:
