@@ -280,7 +280,7 @@ def lowest(session: nox.Session) -> None:
     versions = {"click": "8.1.8"}  # later ones break the lowest typer, unknown to pip
     versions |= {"wandb": "0.22", "mlflow-skinny": "2.22"}  # optional, so only the dev extra has their floors
     for requirement in tomllib.loads(Path("pyproject.toml").read_text())["project"]["dependencies"]:
-        name, floor = requirement.partition(",")[0].split(">=")
+        name, floor = re.split("[,;]", requirement)[0].split(">=")
         versions[name] = floor
     tests = [argument for argument in session.posargs if argument != "--quick"]
     if "--quick" in session.posargs:

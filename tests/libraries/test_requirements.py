@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator
 from importlib import metadata
 from importlib.util import find_spec
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 from packaging.requirements import Requirement
@@ -14,7 +15,7 @@ from packaging.requirements import Requirement
 import pdmd
 from pdmd.benchmark.features import weights
 from pdmd.errors import warn_once
-from pdmd.io.libraries import installed
+from pdmd.io.libraries import installed, requirements
 from pdmd.io.libraries.requirements import FEATURES, FLOORS, LibraryError, missing_module, problem_of
 from pdmd.teachers.sources.published import HUB_IDS
 from pdmd.version import is_newer, version_numbers
@@ -114,6 +115,14 @@ def test_advice_names_what_is_lacking_and_holds_the_users_packages(pretend) -> N
     assert "pip" not in missing_module("my_engine")
 
 
+@pytest.mark.parametrize(("python", "advice"), [((3, 14), "run: pip install"), ((3, 15), "needs Python 3.14")])
+def test_the_suite_text_asks_for_a_python_that_has_onnxruntime(python, advice, pretend, monkeypatch) -> None:
+    pretend(onnxruntime=None)
+    monkeypatch.setattr(requirements, "sys", SimpleNamespace(version_info=python))
+    assert advice in problem_of("ocr")
+
+
+@pytest.mark.skipif(sys.version_info >= (3, 15), reason="rapidocr cannot be installed")
 def test_the_advice_for_rapidocr_has_all_that_it_requires() -> None:
     required = {Requirement(line).name.lower() for line in metadata.requires("rapidocr") if "extra" not in line}
     assert required <= {*installed.OCR_REQUIREMENTS.split(), *FEATURES["compare"].packages}

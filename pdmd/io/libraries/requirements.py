@@ -3,6 +3,7 @@
 A feature's code calls `require` when the feature is used, so an old library stops only the features that need it.
 """
 
+import sys
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
@@ -111,6 +112,8 @@ def require(name: str, user: str | None = None) -> None:
 def problem_of(name: str) -> str:
     """Return a message that says what a feature lacks and what to do, or an empty string if the feature can run."""
     lacking = unmet(name)
+    if "onnxruntime" in lacking and sys.version_info >= (3, 15):
+        return "needs Python 3.14, since onnxruntime has no build for 3.15; use an environment with 3.14 for it"
     return advice_on(lacking) if lacking else ""
 
 
