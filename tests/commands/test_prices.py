@@ -297,7 +297,10 @@ def host_memory(run: Training) -> float:
         training += 4 * (run.student_experts - 1) * run.student_parameters + (teacher if wan.experts > 1 else 0)
     else:  # the first process gathers an expert, or loads the teacher again to save LoRAs
         training += (4 * wan.parameters if run.student == "full" else teacher) / min(run.gpus, 8)
-    training += step_memory(replace(run, offload=False))["activations"] - step_memory(run)["activations"]
+    if run.offload:  # torch pins a power of two for each block's input, and for four tensors outside the blocks
+        block_input = run.micro_batch * run.weight_bytes * wan.tokens * wan.width
+        steps_in_graph = 4 if run.method == "few-step" else 1
+        training += steps_in_graph * (wan.blocks + 4) * 2 ** math.ceil(math.log2(block_input))
     return max(training, teacher + 2 * TEXT_ENCODER)
 
 
@@ -545,9 +548,9 @@ def test_every_figure_of_a_benchmark(words: str, dry_run, tmp_path) -> None:
     write_settings(tmp_path / "fast", base=WAN_14B.name, steps=4, guidance=1)
     screen = dry_run("bench", *words.split())
 
-    # Each suite has a table, with a section for the first round and one for all prompts. If verdicts on motion
+    # Each suite has a table, with a section for the first round and one for all prompts. If verdicts
     # may add seeds, a third section has the most.
-    most_seeds = {"motion": 4} if "--suite=all" in words else {}
+    most_seeds = {"motion": 4, "diversity": 40, "text": 8, "camera": 7} if "--suite=all" in words else {}
     assert re.findall(r"^(\w+), on one H100", screen, re.MULTILINE) == list(suites)
     total_flops, sample_bytes = {}, 0
     for name, suite in suites.items():
@@ -555,9 +558,7 @@ def test_every_figure_of_a_benchmark(words: str, dry_run, tmp_path) -> None:
         whole = f"all {suite.prompts} prompts", suite.prompts * suite.seeds
         sections = [("first round, 16 prompts", 16 * suite.seeds), whole] if suite.prompts > 16 else [whole]
         if most_seeds:
-            sections.append(
-                ("at most, with 4 seeds", suite.prompts * most_seeds[name]) if name in most_seeds else whole
-            )
+            sections.append((f"at most, with {most_seeds[name]} seeds", suite.prompts * most_seeds[name]))
         for column, (title, samples) in enumerate(sections):
             for row, (wan, nfe) in models.items():
                 sample = wan if suite.has_clips else replace(wan, frames=1)
