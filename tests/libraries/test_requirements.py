@@ -181,13 +181,15 @@ def test_a_comparison_names_the_libraries_that_differ(tmp_path, cli, capsys) -> 
 
 
 @pytest.mark.integration
-def test_samples_of_another_version_are_made_anew(tmp_path, cli, capsys) -> None:
-    bench = "bench", "--suite=motion", "--model=pans", "--steps=1", "--limit=1", "--out=out", "--quiet"
+def test_a_judged_models_samples_of_another_version_are_made_anew(tmp_path, cli, capsys) -> None:
+    rows = "--model=pans", "--steps=2", "--steps=3", "--base=pans-3-steps"
+    bench = "bench", *rows, "--limit=1", "--out=out", "--report-only", "--quiet"
     assert cli(*bench) == 0
-    file = tmp_path / "out/pans/result.json"
+    file = tmp_path / "out/pans-2-steps/result.json"
     file.write_text(file.read_text().replace(f'"torch": "{installed.version_of("torch")}"', '"torch": "2.9.0"'))
     assert cli(*bench) == 0
-    assert capsys.readouterr().err.count("from another version of torch; they are now in out/pans/earlier") == 1
+    said = capsys.readouterr().err
+    assert said.count("from another version of torch; they are now in out/pans-2-steps/earlier") == 1
 
 
 OWN_CODE = """
