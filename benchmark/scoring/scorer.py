@@ -145,7 +145,7 @@ class Scorer:
         """Return the samples that are scored together: each clip by itself, or a prompt's images in eights."""
         if self.scores_clips:
             return [[sample] for sample in folder.samples]
-        groups = []
+        groups: list[list[Sample]] = []
         for samples in grouped(folder.samples, lambda sample: sample.id).values():
             groups += map(list, in_groups(samples))
         return groups

@@ -44,6 +44,7 @@ from .conftest import (
 pytestmark = pytest.mark.usefixtures("in_models", "own_files")
 
 BOTH = "--model=wan", "--model=student"
+FEW_STEPS = "--steps=2", "--guidance=1", "--scheduler=UniPCMultistepScheduler"
 WITH_TEACHER = "--model=student", "--with-teacher"
 #: Models that cost nothing. A textured square moves by some pixels a frame, and `start` shows its first frame.
 FUNCTIONS = """
@@ -141,12 +142,12 @@ def test_with_teacher(check) -> None:
     check(*WITH_TEACHER, rows={"wan": AS_TEACHER, "student": AS_STUDENT})
     assert verdicts_in("out")["wan"] == "base"
     few_steps = {"loras": {INK: 1}, "steps": 2, "guidance": 1}
-    options = "--model=wan", f"--lora={INK}", "--steps=2", "--guidance=1", "--with-teacher"
+    options = "--model=wan", f"--lora={INK}", *FEW_STEPS, "--with-teacher"
     check(*options, rows={"wan": {}, "wan-ink": few_steps})
 
 
 def test_options_for_a_pipeline_with_a_lora_do_not_reach_a_students_teacher(check) -> None:
-    options = f"--lora={INK}", "--steps=2", "--guidance=1", "--with-teacher"
+    options = f"--lora={INK}", *FEW_STEPS, "--with-teacher"
     few_steps = {"loras": {INK: 1}, "steps": 2, "guidance": 1}
     check(*BOTH, *options, rows={"wan": AS_TEACHER, "wan-ink": few_steps, "student": AS_STUDENT})
 

@@ -45,7 +45,7 @@ def models(tmp_path_factory) -> Path:
         net = diffusers.WanPipeline.from_pretrained(tiny_wan(Path("wan"))).transformer
         for name in "mine", "Wan2.2-Lightning":
             write_lora(Path(f"{name}.safetensors"), net, "transformer")
-        write_settings(Path("fast"), base="../wan", lora="../mine.safetensors", steps=2, guidance=1, frames=9)
+        write_settings(Path("fast"), base="../wan", lora="../mine.safetensors", steps=2, guidance=2, frames=9)
         write_settings(stock_pipelines.save(stock_pipelines.sd15, Path("sd15")), steps=4, height=32, width=32)
         tiny_pipelines.qwen_image(Path("qwen"), domain="open")
         short = [f"--set={setting}" for setting in SHORT.split()]

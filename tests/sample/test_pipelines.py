@@ -55,7 +55,7 @@ def test_a_lora_at_two_strengths_beside_its_base(sd, bench, tmp_path, capfd):
     pipeline = load(sd)
     lora = write_lora(tmp_path / "fast" / "pytorch_lora_weights.safetensors", pipeline.unet, "unet")
     options = "--lora=fast", "--lora-strength=0.5", "--lora-strength=1", "--steps=2", "--guidance=1", "--with-teacher"
-    out = bench("diversity", "--model", sd, *options)
+    out = bench("diversity", "--model", sd, *options, "--scheduler=DDIMScheduler")
     said = capfd.readouterr().out
     assert re.search("sd: DDIMScheduler.*; 3 steps, guidance 2", said)
     assert re.search("sd-fast-strength-0.5: DDIMScheduler.*; 2 steps, no guidance", said)
