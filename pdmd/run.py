@@ -14,7 +14,8 @@ best-STEP/       the best student so far by validation; kept at the end only if 
 snapshot-STEP/   the student at up to three earlier steps, whose checkpoints are deleted
 student/         the finished student, with checksums; written last
 student-STEP/    the student that a run had finished before it was given more updates
-NAME.earlier     a log, an incomplete checkpoint or a best student from before the run lost its checkpoints
+NAME.earlier     a log, an incomplete checkpoint or a best student from before the run lost its checkpoints;
+                 or the user's files from a checkpoint or a student that was removed
 samples.png      points of a student of the teacher `mixture`
 .lock            held while a process works in the folder
 
@@ -45,15 +46,17 @@ from pdmd.config.run_record.run_config import (
 )
 from pdmd.distributed import processes
 from pdmd.errors import UserError
+from pdmd.io.checksums import SUMS, listed_in
 from pdmd.io.console.once import log_once_per_command
-from pdmd.io.files import check_new, lock_folder, parse_json, remove_folder, write_bytes
+from pdmd.io.files import check_new, lock_folder, parse_json, write_bytes
 from pdmd.io.libraries.installed import version_of
 from pdmd.io.libraries.requirements import problem_of
+from pdmd.io.outputs import remove_written
 from pdmd.io.records import differences
 from pdmd.io.user_code.function_name import FUNCTION_NAME
 from pdmd.media import contact_sheet, write_png
 from pdmd.teachers.interface import Teacher
-from pdmd.teachers.sources.model_files import STUDENT_FILE, SettingChange, has_student, pin_record
+from pdmd.teachers.sources.model_files import CARD, STUDENT_FILE, SettingChange, has_student, pin_record
 from pdmd.teachers.sources.run_layout import CHECKPOINTS, PROBE_FILE, RUNS, STUDENT, best_students
 from pdmd.upgrade.logs import numbered_logs, upgraded_teacher_row
 from pdmd.upgrade.runs import VERSION
@@ -422,7 +425,7 @@ class Run:
         """Remove the best students of the steps after `later_than`, by default all. A resumed run makes them again."""
         if self._is_writer:
             for path in best_students(self.folder, later_than):
-                remove_folder(path)
+                remove_student(path)
 
     def close(self) -> None:
         if self._tensorboard is not None:
@@ -436,6 +439,12 @@ class ReadOnlyRun(Run):
     """A run whose folder is neither locked nor changed, for a look at another job's run."""
 
     _may_write = False
+
+
+def remove_student(folder: Path) -> None:
+    """Remove a best student or a snapshot. Files that the user has put into it are kept."""
+    listed = listed_in(folder / SUMS) if (folder / SUMS).is_file() else []
+    remove_written(folder, [SUMS, CARD, *listed])
 
 
 def _rounded(value: object) -> object:

@@ -16,12 +16,12 @@ import os
 import re
 import sys
 import zlib
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING
 
 from pdmd.errors import UserError, print_message
-from pdmd.io.files import check_place, is_device, temporary_path, write_atomically, write_text
+from pdmd.io.files import check_place, is_device, remove_folder, temporary_path, write_atomically, write_text
 from pdmd.io.markers import REPORT, RESULT, add_marker, is_file, marked_text, ownership_of
 
 if TYPE_CHECKING:
@@ -81,6 +81,23 @@ def move_aside(places: Mapping[Path, Path]) -> None:
             path.replace(place)
         except OSError as error:
             raise UserError(f"cannot move {path} aside: {error.strerror or error}; write to another place") from error
+
+
+def remove_written(folder: Path, names: Collection[str]) -> None:
+    """Delete a folder into which pdmd has written the files `names`, which are relative to it.
+
+    Any other file in it is the user's. The folder then becomes NAME.earlier, and holds only the user's files.
+    """
+    written = {folder / name for name in names}
+    if all(path in written for path in folder.rglob("*") if path.is_symlink() or not path.is_dir()):
+        remove_folder(folder)
+        return
+    earlier = free_place(folder, f".{EARLIER}")
+    move_aside({folder: earlier})
+    for path in list(earlier.rglob("*")):
+        if folder / path.relative_to(earlier) in written:
+            path.unlink()
+    print_message(f"removed {folder}; the files that you had put there are now in {earlier}")
 
 
 def is_set_aside(path: Path) -> bool:

@@ -28,10 +28,9 @@ from pdmd.distributed import processes
 from pdmd.errors import Interrupted, UserError, during
 from pdmd.io.console.command import warnings_as_sigterm
 from pdmd.io.console.progress import Bars
-from pdmd.io.files import remove_folder
 from pdmd.io.modes import Modes
 from pdmd.plan import WARM_START
-from pdmd.run import Run
+from pdmd.run import Run, remove_student
 from pdmd.train import advice
 from pdmd.train.reporter import Reporter
 from pdmd.train.saved_state import checkpoints
@@ -205,7 +204,7 @@ class _Loop:
         trainer = self.trainer
         folder = self.run.folder / f"{SNAPSHOT}-{trainer.done:06d}"
         if processes.rank() == 0 and folder.is_dir():
-            remove_folder(folder)
+            remove_student(folder)
         trainer.swap_ema()
         write_student(self.task, trainer, folder)
         trainer.swap_ema()

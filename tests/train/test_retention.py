@@ -9,7 +9,8 @@ import pytest
 from pdmd.commands.job import run_job
 from pdmd.commands.training.request import Job
 from pdmd.config import Config, make_config
-from pdmd.run import Run
+from pdmd.io.checksums import write_sums
+from pdmd.run import Run, remove_student
 from pdmd.train import loop
 from pdmd.train.preparation import prepare
 from pdmd.train.reporter import Reporter
@@ -82,6 +83,7 @@ def test_a_snapshot_that_is_half_deleted_does_not_keep_its_name(tmp_path, monkey
     snapshot = run.folder / "snapshot-000006"
     snapshot.mkdir()
     (snapshot / "old.txt").touch()
+    write_sums(next(tmp_path.glob("snapshot-*")))
     rmtree = shutil.rmtree
 
     def die_after_one_file(folder, **options):
@@ -95,3 +97,15 @@ def test_a_snapshot_that_is_half_deleted_does_not_keep_its_name(tmp_path, monkey
     with pytest.raises(SystemExit):
         loop.train(run, prepare(run.config), False, Reporter())
     assert not snapshot.exists()
+
+
+def test_the_users_files_outlive_a_checkpoint_and_a_student(tmp_path):
+    """People keep notes and samples beside the weights that they belong to."""
+    run = run_once(tmp_path / "run", *SETTINGS, "keep=1", stop_at=4)
+    (run.checkpoints / "step-000004/notes.txt").write_text("mine")
+    run_job(Job(None, None, None, {}, run.folder, resume=True, quiet=True))
+    assert sorted(path.name for path in run.checkpoints.iterdir()) == ["step-000004.earlier", "step-000010"]
+    (run.student / "notes.txt").write_text("mine")
+    remove_student(run.student)
+    for folder in run.checkpoints / "step-000004.earlier", run.folder / "student.earlier":
+        assert [file.name for file in folder.iterdir()] == ["notes.txt"]

@@ -23,7 +23,7 @@ import re
 import shutil
 import warnings
 from collections.abc import Collection, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from itertools import accumulate
 from pathlib import Path
 from typing import Any
@@ -35,6 +35,7 @@ from pdmd.config import Config
 from pdmd.distributed import processes, sharding
 from pdmd.errors import UserError, first_line
 from pdmd.io.checksums import SUMS, cached_sha256, changed_file, sums
+from pdmd.io.outputs import remove_written
 from pdmd.io.prompt_files.prompt_file import Log
 from pdmd.teachers.sources.run_layout import CHECKPOINT_NAME, CHECKPOINTS
 from pdmd.train.data.batches import Pool
@@ -63,6 +64,8 @@ FILE_BYTES = 2**30
 #: The start of a safetensors file's name, which says what rank wrote the file. For example, shard-00001-X and
 #: shard-00002-X hold two ranks' shards of the same tensors.
 RANK_IN_NAME = re.compile(r"^shard-(\d+)-")
+#: The names of the files that the ranks write.
+TENSOR_FILE = re.compile(r"shard-\d+-model-\d+-of-\d+\.safetensors|trainer-\d+\.pt")
 
 
 @contextmanager
@@ -104,7 +107,7 @@ def save(trainer: RunTrainer, folder: Path, keep: int, critic_steps: int = 0, su
         checksum_lines = processes.all_gather(sums(temporary, file_names))
         if processes.rank() == 0:
             _write_shared_files(temporary, trainer, critic_steps, checksum_lines)
-            shutil.rmtree(path, ignore_errors=True)
+            remove(path)
             temporary.rename(path)
     except (dcp.CheckpointException, OSError) as error:
         raise UserError(f"cannot write {path}: {_cause(error)}; make room and use --resume") from error
@@ -309,7 +312,7 @@ def incomplete_after(folder: Path, step: int) -> list[Path]:
 
 
 def _is_complete(checkpoint: Path) -> bool:
-    """Return whether a checkpoint has its checksums, which are written last and removed first."""
+    """Return whether a checkpoint has its checksums, which are written last."""
     if upgrade.is_single_file(checkpoint):
         return upgrade.checksum_file(checkpoint).exists()
     return (checkpoint / SUMS).exists()
@@ -427,12 +430,13 @@ def is_regular(checkpoint: Path, config: Config) -> bool:
 
 
 def remove(checkpoint: Path) -> None:
-    """Remove a checkpoint. Its checksums go first, so that a half-removed checkpoint does not count as complete."""
+    """Remove a checkpoint. Files that the user has put into it are kept."""
     if upgrade.is_single_file(checkpoint):
         upgrade.remove(checkpoint)
-    else:
-        (checkpoint / SUMS).unlink(missing_ok=True)
-        shutil.rmtree(checkpoint, ignore_errors=True)
+    elif checkpoint.is_dir() and not checkpoint.is_symlink():  # a link is the user's
+        names = [file.name for file in checkpoint.iterdir() if TENSOR_FILE.fullmatch(file.name)]
+        with suppress(OSError):  # on NFS, a file that is being read cannot be deleted
+            remove_written(checkpoint, [SUMS, NOTE, POOLS, *names])
 
 
 def critic_steps_in(checkpoint: Path) -> int:

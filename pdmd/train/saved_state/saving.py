@@ -178,7 +178,7 @@ class Saver:
         if processes.rank() > 0:
             return
         for checkpoint in checkpoints.list_checkpoints(self.spare_folder):
-            shutil.rmtree(self.folder / checkpoint.name, ignore_errors=True)
+            checkpoints.remove(self.folder / checkpoint.name)
             checkpoint.rename(self.folder / checkpoint.name)
         self.remove_spare()
 

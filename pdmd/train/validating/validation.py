@@ -17,10 +17,9 @@ from torch import Tensor, nn
 
 from pdmd.distributed import processes
 from pdmd.errors import OutOfMemory, UserError, during
-from pdmd.io.files import remove_folder
 from pdmd.io.prompt_files.prompt_file import Log
 from pdmd.plan import WARM_START
-from pdmd.run import Run
+from pdmd.run import Run, remove_student
 from pdmd.teachers import Cond, expert_at
 from pdmd.train.advice import LR_INCREASE, lower_rates, scaled_rates
 from pdmd.train.task import write_student
@@ -189,7 +188,7 @@ def _save_if_best(run: Run, trainer: RunTrainer, best: tuple[Path, float] | None
         return
     write_student(trainer.task, trainer, folder, gap)
     if processes.rank() == 0:
-        remove_folder(best_folder)
+        remove_student(best_folder)
 
 
 def _remove_best_unless_better(
