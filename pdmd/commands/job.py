@@ -152,6 +152,7 @@ def _run_loop(job: Job, run: Run, task: Task, clients: dict[str, Client], resume
             with (
                 progress_bar(config.generator_steps, job.quiet, trackers, callback) as reporter,
                 job.own_trainer.errors_explained(),
+                job.own_trainer.recording_values_left(run),
             ):
                 loop.train(run, task, resume, reporter)
         except (Interrupted, Stopped) as stop:

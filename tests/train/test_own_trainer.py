@@ -3,6 +3,7 @@
 import json
 import runpy
 import shlex
+from argparse import Namespace
 from contextlib import closing
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -319,3 +320,45 @@ def test_a_lora_of_two_processes_that_stop_and_resume_is_that_of_one_and_loads_i
     assert cli("export", "two", "exported") == 0
     pipeline = DiffusionPipeline.from_pretrained("exported")
     assert pipeline.transformer_2 is not None
+
+
+READS_VALUES = """
+def make(factor):
+    class Mine(Trainer):
+        count, seen, options, scale = 0, [], {"weight": 1}, torch.ones(())
+
+        def loss(self, *arguments):
+            Mine.count += 1
+            self.seen.append(1)
+            return super().loss(*arguments) * factor * weight() * self.options["weight"] * self.scale
+    return Mine
+
+def weight():
+    return WEIGHT * args.weight
+
+WEIGHT, args = 1, Namespace(weight=1, out="run")
+Mine = make(1)
+"""
+
+
+def test_a_changed_value_is_refused_by_name_unless_training_has_changed_it():
+    """A sweep over a global weight got the first student for every weight, and a counter was taken for an edit."""
+
+    def class_after(edit: str = "") -> type[Trainer]:
+        names = {"__name__": "cell", "Trainer": Trainer, "torch": torch, "Namespace": Namespace}
+        exec(READS_VALUES + edit, names)
+        return names["Mine"]
+
+    counting = class_after()
+    train(counting)
+    train(counting, generator_steps=5)
+    train(class_after("args.out = 'moved'"), generator_steps=5)
+    for name, edit in {
+        "WEIGHT": "WEIGHT = 5",
+        "args.weight": "args.weight = 5",
+        "factor": "Mine = make(5)",
+        "Mine.options": "Mine.options['weight'] = 5",
+        "Mine.scale": "Mine.scale += 1",
+    }.items():
+        with pytest.raises(UserError, match=f"from {name} has changed.*accept-edited-trainer"):
+            train(class_after(edit), generator_steps=5)

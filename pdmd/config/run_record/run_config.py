@@ -174,12 +174,17 @@ class TrainerRecord:
 
     `sha256` covers the whole files of its methods, and `reached` only the code that the class uses. A run that has
     recorded `reached` is compared by that.
+
+    `values` has a checksum of each value that the class reads, such as a global. Training may change a value itself,
+    such as a counter, and `values_left` has the checksums of those values from when the run last stopped.
     """
 
     name: str
     sha256: str
     file: str = ""
     reached: str = ""
+    values: dict[str, str] = dataclasses.field(default_factory=dict)
+    values_left: dict[str, str] = dataclasses.field(default_factory=dict)
 
     @property
     def option(self) -> str:

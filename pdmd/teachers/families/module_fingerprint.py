@@ -116,8 +116,12 @@ def coarse_sha256(parts: Iterable[list[float]]) -> str:
 
 def weights_sha256(net: nn.Module, ignored_prefix: str = COMPILED) -> str:
     """Return a hash of the names and values in a state dict. `ignored_prefix` is removed from the names first."""
+    return tensors_sha256(net.state_dict(), ignored_prefix)
+
+
+def tensors_sha256(state: Mapping[str, object], ignored_prefix: str = COMPILED) -> str:
     digest = hashlib.sha256()
-    for name, value in net.state_dict().items():
+    for name, value in state.items():
         digest.update(name.replace(ignored_prefix, "").encode())
         for x in _plain_tensors(value):
             digest.update(x.cpu().contiguous().view(-1).view(torch.uint8).numpy().data)

@@ -1,18 +1,17 @@
 """Loads the user's subclass of Trainer, which changes the method: `pdmd train --trainer FILE.py:CLASS`.
 
-In Python, the class itself can be passed. A run records the class's name, its file and a checksum of its code, so that
-a resumed run can be checked against them. pdmd never loads the class from that record, because a run's folder must not
-be able to run code. To resume, the user names the class again.
+In Python, the class itself can be passed. A run records the class's name, its file and checksums of its code and of
+the values that it reads, so that a resumed run can be checked against them. pdmd never loads the class from that
+record, because a run's folder must not be able to run code. To resume, the user names the class again.
 """
 
 import inspect
 import traceback
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
-from dataclasses import asdict, dataclass
+from contextlib import contextmanager, suppress
+from dataclasses import asdict, dataclass, replace
 from functools import cache
 from pathlib import Path
-from types import CodeType
 
 import torch
 
@@ -29,6 +28,7 @@ from pdmd.plan import Plan
 from pdmd.run import Run
 from pdmd.train.trainers.run_trainer import RunTrainer
 from pdmd.train.trainers.subclass_checks import check_all_used
+from pdmd.train.trainers.subclass_values import used_values, with_sorted_sets, without_location
 from pdmd.trainer import Trainer
 
 #: Words in autograd's errors about a graph that the loss has damaged, and what to do about each.
@@ -54,8 +54,8 @@ class OwnTrainer:
         check_all_used(self.cls, RunTrainer)
 
     def check_same_as_in(self, run: Run, accepts_edits: bool) -> None:
-        """Raise UserError if the resumed `run` began with another class, or with other code unless the user
-        `accepts_edits`. The run then takes the edited code for its own."""
+        """Raise UserError if the resumed `run` began with another class, or with other code or values unless
+        the user `accepts_edits`. The run then takes the edited class for its own."""
         recorded, current = run.trainer, self.record
         if recorded is None:
             if current:
@@ -69,15 +69,31 @@ class OwnTrainer:
                 f"--out, or name that trainer again: {run.resume_command}"
             )
         is_edited = current.reached != recorded.reached if recorded.reached else current.sha256 != recorded.sha256
-        if not is_edited:
+        names = processes.broadcast(_changed_values(recorded, current))  # the record has the values of rank 0
+        if not is_edited and not names:
             return
+        changed = f"the code of {current.name}" if is_edited else f"what {current.name} reads from {', '.join(names)}"
         if not accepts_edits:
             raise UserError(
-                f"the code of {current.name} has changed since {run.folder} began; choose another --out, or to keep "
+                f"{changed} has changed since {run.folder} began; choose another --out, or to keep "
                 "what the old code has trained, add --accept-edited-trainer (accept_edited_trainer=True)"
             )
         run.content["trainer"] = asdict(current)
         run.write_content()
+
+    @contextmanager
+    def recording_values_left(self, run: Run) -> Iterator[None]:
+        """Record the values that training changes in this block, so that the same process can continue the run."""
+        try:
+            yield
+        finally:
+            recorded = run.trainer
+            if recorded and recorded.values and processes.rank() == 0:
+                left = dict(used_values(self.cls).items() - recorded.values.items())
+                if left != recorded.values_left:
+                    run.content["trainer"] = asdict(replace(recorded, values_left=left))
+                    with suppress(UserError):  # a full disk must not hide why the run has stopped
+                        run.write_content()
 
     @contextmanager
     def errors_explained(self) -> Iterator[None]:
@@ -119,6 +135,15 @@ class OwnTrainer:
         return ""
 
 
+def _changed_values(recorded: TrainerRecord, current: TrainerRecord) -> list[str]:
+    """Return the names of the values that are neither as the run began with them, nor as it has left them."""
+    names = []
+    for name, checksum in current.values.items():
+        if recorded.values and checksum not in (recorded.values.get(name), recorded.values_left.get(name)):
+            names.append(name)
+    return names
+
+
 def find_trainer(trainer: object) -> OwnTrainer:
     """Return the OwnTrainer for a subclass of Trainer, for a name FILE.py:CLASS, or for None, which means Trainer.
 
@@ -134,14 +159,16 @@ def find_trainer(trainer: object) -> OwnTrainer:
         name, file = match[2], str(Path(match[1]))
     else:
         name, file = cls.__name__, ""
-    return OwnTrainer(cls, TrainerRecord(name, code_sha256(cls), file, code_sha256(cls, cache(reached_sha256))))
+    reached = code_sha256(cls, cache(reached_sha256))
+    return OwnTrainer(cls, TrainerRecord(name, code_sha256(cls), file, reached, used_values(cls)))
 
 
 def code_sha256(subclass: type[Trainer], of_file: Callable[[Path, str], str] | None = None) -> str:
     """Return a checksum of the code of a subclass, and of its bases other than Trainer.
 
-    It covers their plain attributes, and the files that define their methods: either whole, or by the checksum
-    `of_file(file, name of the class)`. A method from a notebook has no such file, so its bytecode counts instead.
+    It covers their plain attributes, and the whole files that define their methods. With `of_file`, it covers only
+    `of_file(file, name of the class)`, and leaves the attributes to `used_values`. A method from a notebook has no
+    file, so its bytecode counts instead.
     """
     parts = []
     for cls in subclass.__mro__:
@@ -152,28 +179,9 @@ def code_sha256(subclass: type[Trainer], of_file: Callable[[Path, str], str] | N
             if inspect.isfunction(function) and name != "__annotate_func__":  # Python keeps a class's type hints there
                 file = Path(function.__code__.co_filename)
                 if not file.is_file():
-                    parts.append([name, _without_location(function.__code__)])
+                    parts.append([name, without_location(function.__code__)])
                 else:
                     parts.append([name, of_file(file, cls.__name__) if of_file else sha256(file)])
-            elif isinstance(value, int | float | str | tuple) and not name.startswith("__"):
-                parts.append([name, repr(_with_sorted_sets(value))])
+            elif not of_file and isinstance(value, int | float | str | tuple) and not name.startswith("__"):
+                parts.append([name, repr(with_sorted_sets(value))])
     return json_sha256(parts)
-
-
-def _without_location(code: object) -> object:
-    """Return a code object, or one of its constants, in a form that is the same in any cell and any process."""
-    if isinstance(code, CodeType):
-        return [code.co_code.hex(), code.co_names, *map(_without_location, code.co_consts)]
-    return _with_sorted_sets(code) if isinstance(code, frozenset) else repr(code)
-
-
-def _with_sorted_sets(value: object) -> object:
-    """Return a value with each set in it as a sorted list, because the order of a set differs between processes."""
-    if isinstance(value, set | frozenset):
-        return sorted(repr(_with_sorted_sets(item)) for item in value)
-    if isinstance(value, dict | list | tuple):
-        items = list(value.items() if isinstance(value, dict) else value)
-        sorted_items = list(map(_with_sorted_sets, items))
-        if repr(sorted_items) != repr(items):  # without a set, a value keeps the form that stored runs have hashed
-            return sorted_items
-    return value
