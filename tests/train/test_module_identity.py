@@ -164,13 +164,31 @@ def test_a_run_is_not_returned_or_extended_after_its_code_was_mended(part, run):
     """In a notebook, people mend the wrapper and run the cell again."""
     before = (run / "config.json").read_bytes()
     for generator_steps in 2, 3:
-        with pytest.raises(UserError, match=f"{CHANGED}.*its {part} differs"):
+        with pytest.raises(UserError, match=f"{CHANGED}.*its {part}.* differs"):
             distill(MENDED[part], run, generator_steps=generator_steps)
     assert (run / "config.json").read_bytes() == before
     for name in run, run / "checkpoints/step-000002":
         with pytest.raises(UserError, match=CHANGED):
             pdmd.load_student(name, MENDED[part])
     assert load_model(MENDED[part]).identity != load_model(images()).identity
+
+
+def test_a_run_is_not_returned_for_a_clamped_time_a_frozen_layer_or_another_dtype(run):
+    """Each of these gives another student in an empty folder."""
+    with pytest.raises(UserError, match=CHANGED):
+        distill(images(forward=lambda net, x, t, cond: net(x, t.clamp(min=0.15), cond)), run)
+    net = seeded()
+    net.stages[0].requires_grad_(False)
+    with pytest.raises(UserError, match=r"requires_grad of its stages\.0"):
+        distill(images(net), run)
+    with pytest.raises(UserError, match="no update would use dtype"):
+        distill(images(), run, dtype="bfloat16")
+
+
+def test_a_run_in_bfloat16_is_not_returned_for_a_call_without_that_dtype(tmp_path):
+    distill(images(), tmp_path, dtype="bfloat16")
+    with pytest.raises(UserError, match=r"leaves out.*dtype"):
+        distill(images(), tmp_path)
 
 
 def test_a_run_is_not_returned_after_its_betas_were_corrected(tmp_path):

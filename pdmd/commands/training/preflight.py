@@ -256,7 +256,10 @@ def check_changes_are_used(folder: Path, config: Config, changes: Mapping[str, A
     """Raise UserError if the user has changed settings of a resumed run that no remaining update uses."""
     from pdmd.train.saved_state.resume import unused_changes
 
-    unused = " or ".join(unused_changes(folder, config, changes))
+    names = unused_changes(folder, config, changes)
+    if is_finished and "dtype" in changes:
+        names.append("dtype")
+    unused = " or ".join(names)
     if unused and is_finished:
         raise UserError(
             f"{folder} is finished, so no update would use {unused}; to train it further, add --set "

@@ -15,7 +15,7 @@ from pathlib import Path
 from shlex import quote
 from typing import Any
 
-from pdmd.config import ON_RESUME, RECORDED_CHANGES, Config, Stated, without_scaling
+from pdmd.config import ON_RESUME, RECORDED_CHANGES, Config, Stated, resolved, without_scaling
 from pdmd.config.run_record.run_config import (
     read_config,
     recorded_changes,
@@ -92,9 +92,9 @@ def check_none_left_out(folder: Path, stated: Stated, is_from_python: bool, as_n
     could_begin = stated.recipe is not None or settings.keys() & {"teacher", "method"}
     if not (could_begin and repeated & (defining if must_name_teacher else {*defining, "teacher"})):
         return
-    shaping = {*defining, *RECORDED_CHANGES, "generator_steps"}
+    shaping = {*defining, *RECORDED_CHANGES, "generator_steps", "dtype"}
     left_out = [key for key in recorded_stated(folder, content) if key in shaping and key not in settings]
-    if left_out and (lost := differences(vars(config), vars(as_new_run()), left_out)):
+    if left_out and (lost := differences(vars(config), vars(resolved(as_new_run())), left_out)):
         raise UserError(
             f"this command leaves out settings that {folder} began with: {', '.join(map(str, lost))}; give them again, "
             "or choose another --out"

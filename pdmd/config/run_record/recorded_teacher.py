@@ -48,10 +48,13 @@ def teacher_as_begun(source: ModelSource, begun_with: Mapping[str, Any]) -> Mode
 def teacher_record(teacher: Teacher) -> dict[str, Any]:
     """Return what a run records of its teacher in "made_of". The identity has only some of a pipeline's settings, and
     none of its vocabularies."""
+    from pdmd.teachers.families.module_fingerprint import COMPILED  # loads torch
+
     settings = getattr(teacher, "settings", None)
     return {
         "teacher": identity_without_path(teacher.identity()),
         "settings": settings.stated if isinstance(settings, Settings) else {},
+        "frozen": sorted(name.replace(COMPILED, "") for name in teacher.frozen_parameters),
         OTHER_FILES: other_checksums_of(teacher),
     }
 
@@ -63,6 +66,9 @@ def teacher_difference(begun_with: Mapping[str, Any], teacher: Teacher) -> str:
         return ", ".join(map(str, changes))
     if not _is_same_teacher(begun_with, identities_of(teacher)):
         return _identity_differences(begun_with.get("teacher"), teacher.identity())
+    frozen = begun_with.get("frozen")
+    if isinstance(frozen, list) and (names := {*map(str, frozen)} ^ {*current["frozen"]}):
+        return f"requires_grad of its {min(names)} has changed"
     files = changed_files(begun_with.get(OTHER_FILES), current[OTHER_FILES])
     return f"its {files[0]} has changed" if files else ""
 

@@ -48,6 +48,8 @@ from pdmd.teachers.spec import ModelSpec
 TRIED_LEVELS = (0.02, 1.0, 0.5)
 #: A fingerprint has the velocities at these noise levels, and the conditions of up to this many prompts.
 FINGERPRINT_LEVELS, FINGERPRINT_PROMPTS = (0.7, 0.2), 32
+#: It also has the network's predictions at these pairs of levels, in parts whose names begin with AT_LEVELS.
+FURTHER_LEVELS, AT_LEVELS = ((0.02, 0.1), (0.35, 0.5), (0.9, 1.0)), "output at t"
 #: A model's domain says what its samples show. Every user's module has the domain "open", which means anything. Only
 #: the toy modules that are built into pdmd have other domains.
 OPEN = "open"
@@ -139,12 +141,24 @@ class ModuleTeacher(Teacher):
         x, cond = self._two_samples()
         return projections([self.velocity(net, x, x.new_tensor(FINGERPRINT_LEVELS), cond)])
 
+    @torch.no_grad()
+    def _projected_predictions(self) -> dict[str, list[float]]:
+        """Return the fingerprint's parts for FURTHER_LEVELS. A module may magnify rounding near t = 0 and t = 1, so
+        the names have the dtype and the device, and a part is compared only with one that was computed alike."""
+        x, cond = self._two_samples()
+        parts = {}
+        for levels in FURTHER_LEVELS:
+            prediction = self.caller.prediction(self.experts[0], x, x.new_tensor(levels), _unwrapped(cond))
+            parts[f"{AT_LEVELS} = {levels} in {self.caller.dtype} on {self.device.type}"] = projections([prediction])
+        return parts
+
     @ordinary_modes(keep_autocast=True)
     def take_fingerprint(self) -> Fingerprint:
         """Return a new fingerprint of what the module and the user's condition function compute now."""
         all_prompts = self.model.prompts
         prompts = _evenly_spaced(all_prompts, min(len(all_prompts), FINGERPRINT_PROMPTS))
         parts = {"output": self.projected_velocity(self.experts[0])}
+        parts |= self._projected_predictions()
         if self.model.condition:
             parts["condition"] = projections(tree_leaves(_unwrapped(self.encode(prompts))))
         if self.negative is not None:
@@ -178,7 +192,9 @@ class ModuleTeacher(Teacher):
         `Teacher` calls it `first_sample` because it is usually the checksum of one sample. Here it covers the
         fingerprint, and the pixels that `__init__` has decoded when it tried the module out.
         """
-        return json_sha256([self.pixels_sha256, coarse_sha256(self.fingerprint.parts.values())])
+        # Stored samples have recorded this checksum without FURTHER_LEVELS, and must still be recognised.
+        parts = [part for name, part in self.fingerprint.parts.items() if not name.startswith(AT_LEVELS)]
+        return json_sha256([self.pixels_sha256, coarse_sha256(parts)])
 
     @property
     def shift(self) -> float:

@@ -42,8 +42,11 @@ class Caller:
 
         `cond` is what the user's condition returned. Raises UserError if the network's output has another shape than x.
         """
-        output = self._output(net, *self._inputs(x, t), cond)
-        return self._as_velocity(output, x, t)
+        return self._as_velocity(self.prediction(net, x, t, cond), x, t)
+
+    def prediction(self, net: nn.Module, x: Tensor, t: Tensor, cond: Any) -> Tensor:
+        """Return what the network predicts for the arguments of `velocity`, before that is converted to a velocity."""
+        return self._output(net, *self._inputs(x, t), cond)
 
     def steps(self, grid: Sequence[float]) -> list[dict[str, float]]:
         """Return the coefficients of the Euler steps over `grid`, with which the user can sample without pdmd.
