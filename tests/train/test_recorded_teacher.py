@@ -13,6 +13,7 @@ from pdmd.config import Config, make_config
 from pdmd.config.run_record.recorded_teacher import teacher_difference
 from pdmd.config.run_record.run_config import read_config
 from pdmd.errors import UserError
+from pdmd.export.stored import base_of
 from pdmd.io.checksums import sha256
 from pdmd.run import Run
 from pdmd.sample.load import load_source
@@ -131,3 +132,15 @@ def test_a_run_notices_another_vocabulary_or_boundary(tmp_path, file, change) ->
     del run.begun_with["other_files"]  # as in a run of 0.18.0
     run.check_same(changed, "")
     run.close()
+
+
+def test_a_lora_student_is_refused_after_its_teachers_tokenizer_has_changed(wan_folder, tmp_path):
+    """With another vocabulary, the same prompt silently gives another sample."""
+    folder = shutil.copytree(wan_folder, tmp_path / "teacher")
+    student = student_of(load_teacher(str(folder), check_parity=False), tmp_path / "student")
+    load_source(find_model(str(student)))
+    vocabulary = folder / "tokenizer/tokenizer.json"
+    vocabulary.write_text(vocabulary.read_text() + " ")
+    for load in load_source, base_of:
+        with pytest.raises(UserError, match=r"tokenizer\.json of .* has changed"):
+            load(find_model(str(student)))

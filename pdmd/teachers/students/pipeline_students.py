@@ -29,7 +29,7 @@ from pdmd.errors import UserError, explained
 from pdmd.flow import shift_of
 from pdmd.teachers.adapters.fine_tune import merge_file
 from pdmd.teachers.families.pipeline import PipelineTeacher
-from pdmd.teachers.interface import CONFIGURATION, Lora
+from pdmd.teachers.interface import CONFIGURATION, Lora, Teacher
 from pdmd.teachers.runtime.embeddings import load_encoder
 from pdmd.teachers.runtime.lora import Adapted, Factors, FineTune, adapt, change_encoder
 from pdmd.teachers.sources.headers import has_scales
@@ -43,7 +43,8 @@ from pdmd.teachers.sources.model_files import (
     StudentFile,
     pin_record,
 )
-from pdmd.teachers.sources.pipeline_folder import SMALL_SUFFIXES, PipelineFolder, variant_of
+from pdmd.teachers.sources.model_source import other_checksums_of
+from pdmd.teachers.sources.pipeline_folder import OTHER_FILES, SMALL_SUFFIXES, PipelineFolder, changed_files, variant_of
 from pdmd.teachers.sources.recorded_loras import RecordedLoras
 from pdmd.teachers.students.comfyui import comfyui_support
 from pdmd.teachers.students.lora_formats import (
@@ -95,6 +96,8 @@ def _teacher_record(teacher: PipelineTeacher) -> dict[str, Any]:
     sampling = {"guidance": teacher.guidance, "network_calls": teacher.network_calls(teacher.steps)}
     record = teacher.identity() | {"name": public_name(teacher.spec)} | pin_record(teacher.pin) | sampling
     record[OWN_SETTINGS] = dict(teacher.source.settings)
+    if other_checksums := other_checksums_of(teacher):
+        record[OTHER_FILES] = other_checksums
     if _has_scaled_weights(teacher):
         record[SCALED] = True
     if not teacher.source.student:
@@ -309,11 +312,22 @@ def read_lora(file: Path, names: Collection[str]) -> FineTune:
 
 
 def check_base(base: PipelineTeacher, folder: Path, student: StudentFile) -> None:
-    """Raise UserError unless `base` has the weights that the LoRA student in `folder` was trained on."""
+    """Raise UserError unless `base` has the weights and tokenizers that the LoRA student in `folder` was trained on."""
     if not base.source.files.has_sha256(student.teacher.get("sha256")):
         raise UserError(
             f"{folder} is a LoRA for a different base: the weights of {base.spec} are not those of its training; name "
             "the right model with --teacher FOLDER"
+        )
+    check_other_files(base, str(folder), student)
+
+
+def check_other_files(teacher: Teacher, name: str, student: StudentFile) -> None:
+    """Raise UserError if a teacher's file, such as a vocabulary, has changed since its student was trained."""
+    checksums = other_checksums_of(teacher)  # a converted checkpoint has none
+    if checksums and (files := changed_files(student.teacher.get(OTHER_FILES), checksums)):
+        raise UserError(
+            f"{files[0]} of {teacher.name} has changed since {name} was trained; restore it, or name the right model "
+            "with --teacher FOLDER"
         )
 
 

@@ -195,6 +195,10 @@ def check_unchanged(teacher: Teacher, teacher_source: ModelSource) -> None:
         changed = ", ".join(teacher_source.loras) or "the fine-tune"
         advice = "restore it, or name a teacher with --model in place of --with-teacher"
     else:
+        if teacher.kind == PIPELINE:
+            from pdmd.teachers.students.pipeline_students import check_other_files  # loads diffusers
+
+            check_other_files(teacher, source.name, source.student)
         return
     raise UserError(f"{changed} is not what {source.name} was distilled from (its checksum differs); {advice}")
 
