@@ -342,7 +342,7 @@ def test_the_callers_autocast_reaches_a_subclass_in_distill():
 
 def test_a_run_resumes_after_its_class_has_gained_a_state_dict(capsys):
     stopped(type("Stateful", (Trainer,), {}))
-    train(Stateful, **SETTINGS)
+    pdmd.distill("mixture", "phased", out="run", trainer=Stateful, accept_edited_trainer=True, **SHORT | SETTINGS)
     assert "without Stateful.state_dict, so that state starts over" in capsys.readouterr().err
 
 
