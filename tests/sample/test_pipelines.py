@@ -58,7 +58,7 @@ def test_a_lora_at_two_strengths_beside_its_base(sd, bench, tmp_path, capfd):
     out = bench("diversity", "--model", sd, *options, "--scheduler=DDIMScheduler")
     said = capfd.readouterr().out
     assert re.search("sd: DDIMScheduler.*; 3 steps, guidance 2", said)
-    assert re.search("sd-fast-strength-0.5: DDIMScheduler.*; 2 steps, no guidance", said)
+    assert re.search("sd-fast-strength-0.5: DDIMScheduler, 2 steps, no guidance", said)
     assert largest_gap(out / "sd", called(pipeline, **IMAGE, num_inference_steps=3, guidance_scale=2)) <= 1
     assert result_of(out / "sd")["provenance"]["speed"]["network_calls"] == 6
     pipeline.load_lora_weights(lora)
