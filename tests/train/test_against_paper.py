@@ -125,7 +125,11 @@ def test_the_saved_student_of_a_module_is_the_papers(tmp_path, recorded):
     """By the user's whole route: settings, the run's loop, and the student's files."""
     table = dict(zip([*PROMPTS, NEGATIVE_PROMPT, ""], torch.randn(5, 4, generator=rng()), strict=True))
     model = pdmd.FlowModel(
-        Mlp(1), (2, 3), prompts=PROMPTS, condition=lambda texts: torch.stack([table[text] for text in texts])
+        Mlp(1),
+        (2, 3),
+        prompts=PROMPTS,
+        condition=lambda texts: torch.stack([table[text] for text in texts]),
+        check_convention=False,
     )
     recipe = paper.Recipe(paper.noise_levels([3, 2], SHIFT), [3, 5], [0, 0], [[0], [0]], lr_decay=True)
     recipe = replace(recipe, finished_rollouts=True)

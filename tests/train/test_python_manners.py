@@ -3,6 +3,7 @@
 import contextlib
 import json
 import random
+from functools import partial
 from pathlib import Path, PurePath
 
 import numpy as np
@@ -48,10 +49,11 @@ def described(model) -> str:
 def calls(run: Path) -> dict:
     """For each function: a call that returns something to compare, and the value and the types of each argument."""
     net, student = seeded(), pdmd.load_student(run, images())
+    untrained = partial(pdmd.FlowModel, net, condition=labels_of, check_convention=False)
     request = {"prompts": (["a", "b"], TEXTS), "seeds": ([3, 4], NUMBERS), "frames": (1, INT)}
     return {
         "FlowModel": (
-            lambda **arguments: described(load_model(pdmd.FlowModel(net, condition=labels_of, **arguments))),
+            lambda **arguments: described(load_model(untrained(**arguments))),
             {"shape": (SHAPE, NUMBERS), "prompts": (CLASSES, TEXTS), "guidance": (1.5, FLOAT), "shift": (2.0, FLOAT)}
             | {"predicts": ("sample", TEXT), "betas": ([0.25, 0.5, 0.75], NUMBERS), "negative_prompt": ("c", TEXT)}
             | {"steps": (3, INT), "frames": (1, INT), "fps": (8, INT), "name": ("mine", TEXT)},
@@ -182,7 +184,7 @@ def test_a_decoder_may_need_the_callers_autocast():
 def test_the_callers_autocast_keeps_no_stale_weights_in_training(tmp_path):
     """Its cache outlived the updates of a module in bfloat16."""
     settings = {"generator_steps": 4, "lr": 0.1, "dtype": "bfloat16", "quiet": True} | SHORT
-    teacher = images(torch.nn.Linear(4, 4), forward=lambda net, x, t, cond: net(x))
+    teacher = images(torch.nn.Linear(4, 4), forward=lambda net, x, t, cond: net(x), check_convention=False)
     expected = pdmd.distill(teacher, out=tmp_path / "plain", **settings)
     with torch.autocast("cpu"):
         student = pdmd.distill(teacher, out=tmp_path / "autocast", **settings)
