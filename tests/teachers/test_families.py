@@ -75,7 +75,8 @@ def stock_sample(
     if name.startswith("wan"):
         arguments["num_frames"] = 5
     if name.endswith("i2v"):
-        arguments["image"] = Image.fromarray(IMAGES[row])
+        # The 5B's samples are wider than the images. pdmd crops those, where the pipeline would stretch them.
+        arguments["image"] = Image.fromarray(IMAGES[row][5:35] if "5b" in name else IMAGES[row])
     return pipeline(
         prompt=SHORT_AND_LONG[row], latents=z[row : row + 1].clone(), num_inference_steps=STEPS,
         max_sequence_length=16, output_type=output_type, **arguments,

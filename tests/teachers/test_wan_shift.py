@@ -1,5 +1,6 @@
 """Wan's 14B models have a shift of 3 for 480p, and of 5 for 720p. Version 0.5.0 gave them 3 at every size."""
 
+import json
 from pathlib import Path
 
 import pytest
@@ -21,8 +22,11 @@ LARGE = {"height": 720, "width": 1280}
 
 @pytest.fixture(scope="module")
 def like_14b(tmp_path_factory) -> Path:
-    """A tiny pipeline with the heads by which pdmd recognises Wan2.1-14B."""
-    return tiny_pipelines.wan21(tmp_path_factory.mktemp("wan") / "wan", heads=40)
+    """A tiny pipeline with the heads by which pdmd recognises Wan2.1-14B, and with enough positions for 720p."""
+    folder = tiny_pipelines.wan21(tmp_path_factory.mktemp("wan") / "wan", heads=40)
+    file = folder / "transformer/config.json"
+    file.write_text(json.dumps(json.loads(file.read_text()) | {"rope_max_seq_len": 1024}))
+    return folder
 
 
 @pytest.mark.parametrize(("name", "shift"), [("wan2.2-i2v-a14b", 5), ("wan2.1-1.3b", 8)])
