@@ -207,7 +207,8 @@ class Net(torch.nn.Linear):
     def forward(self, x, t):
         return super().forward(x)
 
-pdmd.distill(pdmd.FlowModel(Net(2, 2), (2,)), "phased", generator_steps=4, out="run", quiet=True)
+teacher = pdmd.FlowModel(Net(2, 2), (2,), check_convention=False)
+pdmd.distill(teacher, "phased", generator_steps=4, out="run", quiet=True)
 assert not [rule for rule in warnings.filters if rule[1] and "torch.distributed" in rule[1].pattern]
 
 def pan(prompt, seed):
