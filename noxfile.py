@@ -255,7 +255,7 @@ def comfyui(session: nox.Session) -> None:
     """
     checkout = Path(session.invoked_from, *session.posargs[:1])
     if not (checkout / "comfyui_version.py").is_file():
-        session.error(f"{checkout} is no checkout of ComfyUI; name one: nox -s comfyui -- DIR")
+        session.error(f"{checkout} is not a checkout of ComfyUI; name one: nox -s comfyui -- DIR")
     install(session)
     session.install("-c", str(checkout / "requirements.txt"), "-c", "constraints.txt", *COMFYUI_NEEDS)
     env = ENV | {"PDMD_COMFYUI": str(checkout)}

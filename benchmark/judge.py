@@ -145,7 +145,7 @@ RULES_OF_A_PAIR: Rules = {
     "the student is fast enough": lambda it: map(gate_check, decide_speed(it.gates, it.speedup)),
     "nearly all samples were judged": lambda it: check_ledger(it.ledger, it.results, it.gates),
     "no artefact has become more frequent": lambda it: it.unless_allowed(check_artefacts(it.results, it.gates)),
-    "the samples are no damaged copies of their references": lambda it: it.unless_allowed(it.damage.checks),
+    "the samples are not damaged copies of the base's": lambda it: it.unless_allowed(it.damage.checks),
     "no gain is too large to be believed": lambda it: it.unless_allowed(it.inflated),
     "both results are whole and current": lambda it: check_seals(it.results, it.gates),
 }

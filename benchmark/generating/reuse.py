@@ -87,7 +87,8 @@ def mark_unfinished(generation: Generation, out: Path, listed: Collection[Sample
 def _takes_over(generation: Generation, listed: Collection[Sample]) -> bool:
     """Return whether a command has all prompts of the unfinished samples. A trial with --limit has not, so it checks
     every sample that it uses, and leaves the longer command unfinished."""
-    return {sample.id for sample in listed} <= {prompt.id for prompt in generation.prompts.prompts}
+    prompt_ids = {prompt.id for prompt in generation.prompts.prompts}
+    return all(sample.id in prompt_ids for sample in listed)
 
 
 def libraries_of(out: Path) -> Versions:

@@ -32,8 +32,9 @@ def checks_against_first(
         return []
     if isinstance(against_first, str):
         return [_unusable(against_first)]
-    if lost := [check for check in against_first.lost_parts if check not in checks]:  # the others are the student's
-        return [_unusable(lost[0].text)]
+    for check in against_first.lost_parts:
+        if check not in checks:  # so the first baseline has lost this part, and not the student
+            return [_unusable(check.text)]
     since_first = []
     for check in against_first.checks:
         if not isinstance(check.evidence, NotJudged):  # `checks` has such a check already

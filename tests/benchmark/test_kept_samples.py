@@ -126,7 +126,7 @@ def test_a_resume_allows_for_noise_but_not_for_a_blur(noise, blur, new_samples, 
 
 
 def test_a_function_that_ignores_its_seed_does_not_resume(tmp_path, written) -> None:
-    """Its calls differ so much that no change would show."""
+    """Two of its calls differ so much that the noise would hide any change in the model."""
     engine = Engine(noise=90)
     fail_at_last_prompt(engine, tmp_path)
     written.clear()

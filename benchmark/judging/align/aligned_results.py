@@ -184,7 +184,7 @@ class AlignedResults:
 
     @cached_property
     def is_over_seeds(self) -> bool:
-        """Whether there are enough prompts, each with several draws, of which hardly any is absent."""
+        """Whether the interval is over seeds. That takes enough prompts, several draws, and few missing samples."""
         pair_count = sum(map(len, self.paired_seeds.values()))
         is_complete = pair_count >= (1 - MAX_ABSENT_SHARE) * self.seed_count * len(self.paired_seeds)
         return self.has_enough_prompts and self.draw_count > 1 and is_complete and not self.unpaired_prompts

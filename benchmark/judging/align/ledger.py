@@ -150,7 +150,7 @@ def ledger_of(
         in_base, in_student = _open_pairs(entries)
         entries = _charged(entries, rare_grain(in_base) | rare_grain(in_student), Cause.GRAIN)
     for metric, column in changed_where.items():
-        is_changed = [any(row.get(column) for row in pair) for pair in _open_rows(entries)]
+        is_changed = [bool(base_row.get(column) or row.get(column)) for base_row, row in _open_rows(entries)]
         entries = _charged(entries, is_changed, Cause.OTHER_VERSION, metric)
     return Ledger([_with_lacking_frames(entry) for entry in entries])
 
@@ -232,7 +232,8 @@ def _open_rows(entries: Sequence[Entry]) -> list[tuple[ItemRow, ItemRow]]:
 def _open_pairs(entries: Sequence[Entry]) -> tuple[Samples, Samples]:
     """Return the same pairs for the detectors, first as the base sees them, and then as the student does."""
     pairs = _open_rows(entries)
-    base, student = [row for row, _ in pairs], [row for _, row in pairs]
+    base = [base_row for base_row, _ in pairs]
+    student = [student_row for _, student_row in pairs]
     return Samples(base, student), Samples(student, base)
 
 

@@ -170,8 +170,9 @@ def pair_over_shared_samples(results: AlignedResults, metric: str) -> PairedValu
 def _with_means(paired: PairedValues, base: Mapping[str, float], student: Mapping[str, float]) -> PairedValues:
     """Return the values of the prompts for which both sides have one of these means."""
     ids = tuple(prompt for prompt in base if prompt in student)
-    base_values, student_values = [base[prompt] for prompt in ids], [student[prompt] for prompt in ids]
-    return replace(paired, ids=ids, base=np.array(base_values), student=np.array(student_values))
+    base_values = np.array([base[prompt] for prompt in ids])
+    student_values = np.array([student[prompt] for prompt in ids])
+    return replace(paired, ids=ids, base=base_values, student=student_values)
 
 
 def _without_diversity_of_noise(paired: PairedValues, results: AlignedResults) -> PairedValues:

@@ -88,7 +88,8 @@ def warn_of_dropped_settings(job: Job, choice: Choice) -> None:
         f"start_from takes the weights of {folder}, but not its settings: {', '.join(map(str, dropped))}; to keep "
         f"them, add {options}"
     )
-    if essential := [key for key in to_restore if key in WHAT_IS_LEARNT]:
+    essential = [key for key in to_restore if key in WHAT_IS_LEARNT]
+    if essential:
         raise UserError(f"{problem}, or else state {' and '.join(essential)} anew")
     warn_on_rank_0(problem)
 
